@@ -1,18 +1,18 @@
-//! Fuzz targets for homing-base.
+//! Fuzz targets for homing-types.
 
 use std::fmt::{Debug, Display};
 use std::str::FromStr;
 
-use homing_base::cbor::check_deterministic;
-use homing_base::fleet::{Ledger, Membership, Notice, Selector, Token};
-use homing_base::pointer::{Pointer, PointerKey};
-use homing_base::sign1::{self, Domain};
-use homing_base::time::{Timestamp, parse_duration};
-use homing_base::{
+use homing_types::cbor::check_deterministic;
+use homing_types::fleet::{Ledger, Membership, Notice, Selector, Token};
+use homing_types::pointer::{Pointer, PointerKey};
+use homing_types::sign1::{self, Domain};
+use homing_types::time::{Timestamp, parse_duration};
+use homing_types::{
     Address, IdentityKey, IpnsName, IpnsRecord, Name, NodeId, Reference, RelayRef, Service, Ticket,
     UnverifiedRecord, UnverifiedStatement, Wall, identity,
 };
-use homing_base::{Certificate, Generation, Mono, Now, RecordError, RootKey, StatementError};
+use homing_types::{Certificate, Generation, Mono, Now, RecordError, RootKey, StatementError};
 
 use super::replay::Target;
 
@@ -180,7 +180,7 @@ pub fn pointer_parse(data: &[u8]) {
 /// Fuzzes the ticket parser.
 pub fn ticket_parse(data: &[u8]) {
     one_text_form::<Ticket>(data);
-    one_text_form::<homing_base::ticket::ShareTicket>(data);
+    one_text_form::<homing_types::ticket::ShareTicket>(data);
 }
 
 /// Checks that accepted identity files survive a round trip.

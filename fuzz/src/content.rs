@@ -4,11 +4,11 @@ use std::ffi::OsStr;
 use std::os::unix::ffi::OsStrExt;
 use std::path::{Component, Path};
 
-use homing_base::cbor;
+use homing_content::content::folder::manifest::Manifest;
+use homing_content::content::keepers::wire::{Recalled, Step};
+use homing_content::content::wire::Request;
 use homing_core::io::Audience;
-use homing_transfer::content::folder::manifest::Manifest;
-use homing_transfer::content::keepers::wire::{Recalled, Step};
-use homing_transfer::content::wire::Request;
+use homing_types::cbor;
 
 use super::replay::Target;
 

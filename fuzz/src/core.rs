@@ -44,10 +44,10 @@ pub fn fleet_message(data: &[u8]) {
 /// Checks that a note for the local network is valid only for its receiver, and within its limits.
 pub fn lan_note(data: &[u8]) {
     use homing_core::lan::{ADDRESSES_MAX, Note};
-    let key = homing_base::IdentityKey::from_seed([1; 32]);
-    let [receiver, other] = [2, 3].map(|n| homing_base::NodeId([n; 32]));
+    let key = homing_types::IdentityKey::from_seed([1; 32]);
+    let [receiver, other] = [2, 3].map(|n| homing_types::NodeId([n; 32]));
     assert!(Note::verify(data, receiver).is_none());
-    if let Ok(note) = homing_base::cbor::decode::<Note>(data, 2_000) {
+    if let Ok(note) = homing_types::cbor::decode::<Note>(data, 2_000) {
         let note = Note { from: key.public(), ..note };
         let signed = note.sign(&key, receiver);
         assert_eq!(Note::verify(&signed, receiver).is_some(), note.direct.len() <= ADDRESSES_MAX);
@@ -72,13 +72,13 @@ pub fn message_decode(data: &[u8]) {
     if let Ok(message) = IntroductionMessage::decode(data) {
         assert_eq!(IntroductionMessage::decode(&message.encode()), Ok(message));
     }
-    if let Ok(welcome) = homing_base::cbor::decode::<Welcome>(data, data.len()) {
-        let bytes = homing_base::cbor::encode(&welcome);
-        assert_eq!(homing_base::cbor::decode(&bytes, bytes.len()), Ok(welcome));
+    if let Ok(welcome) = homing_types::cbor::decode::<Welcome>(data, data.len()) {
+        let bytes = homing_types::cbor::encode(&welcome);
+        assert_eq!(homing_types::cbor::decode(&bytes, bytes.len()), Ok(welcome));
     }
-    if let Ok(proof) = homing_base::cbor::decode::<EndpointProof>(data, 256) {
-        let bytes = homing_base::cbor::encode(&proof);
-        assert_eq!(homing_base::cbor::decode(&bytes, 256), Ok(proof));
+    if let Ok(proof) = homing_types::cbor::decode::<EndpointProof>(data, 256) {
+        let bytes = homing_types::cbor::encode(&proof);
+        assert_eq!(homing_types::cbor::decode(&bytes, 256), Ok(proof));
     }
 }
 
@@ -94,7 +94,7 @@ pub fn dht_message(data: &[u8]) {
 pub fn gossip_message(data: &[u8]) {
     if let Ok(message) = homing_gossip::wire::decode(data) {
         let bytes = homing_gossip::wire::encode(&message);
-        assert_eq!(bytes.len(), message.wire_len::<homing_base::Record>());
+        assert_eq!(bytes.len(), message.wire_len::<homing_types::Record>());
         assert_eq!(homing_gossip::wire::decode(&bytes).as_ref(), Ok(&message));
     }
 }
@@ -148,7 +148,7 @@ pub fn session_frames(data: &[u8]) {
 
     let Some((open, rest)) = data.split_first_chunk() else { return };
     let Ok(open) = frame::read_open(open) else { return };
-    let now = homing_base::Mono(0);
+    let now = homing_types::Mono(0);
     let Ok(mut host) = Session::host(now, &open, DETACHED_MAX) else { return };
     host.accept(now, &open);
     let mut held = 0;
@@ -176,7 +176,7 @@ pub fn keeper_message(data: &[u8]) {
     let Some(message) = KeeperMessage::decode(data) else { return };
     assert_eq!(KeeperMessage::decode(&message.encode()).as_ref(), Some(&message));
     if let KeeperMessage::Reply(_, Reply::Proof(evidence)) = message {
-        let _ = evidence.latest(homing_base::IdentityKey::from_seed([7; 32]).node_id());
+        let _ = evidence.latest(homing_types::IdentityKey::from_seed([7; 32]).node_id());
     }
 }
 

@@ -1,7 +1,7 @@
 //! The fuzz target for the messages between a fleet's signer and a relay.
 
-use homing_base::cbor;
 use homing_fleet::desk::wire::{Proof, Reply, Request};
+use homing_types::cbor;
 
 use super::replay::Target;
 

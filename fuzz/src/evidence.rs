@@ -2,7 +2,7 @@
 
 use homing_attest::collateral::Import;
 use homing_attest::{Collateral, Evidence, Platform, Roots, verify};
-use homing_base::Wall;
+use homing_types::Wall;
 
 use super::replay::Target;
 

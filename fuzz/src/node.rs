@@ -3,12 +3,12 @@
 use homing_api::sse::SseDecoder;
 use homing_attest::statement::Statement;
 use homing_attest::tpm::Quote;
-use homing_base::attestation::Requirement;
-use homing_base::cbor;
 use homing_fleet::{policy_file, update};
 use homing_home::{config, identity_file};
-use homing_system::spelling;
+use homing_os::spelling;
 use homing_transport::stream::{Header, read_reply};
+use homing_types::attestation::Requirement;
+use homing_types::cbor;
 
 use super::replay::Target;
 
@@ -91,7 +91,7 @@ pub fn key_file(data: &[u8]) {
 pub fn peer_spelling(data: &[u8]) {
     let text = String::from_utf8_lossy(data);
     // Unlike a signed value, a number is within the fuzzer's reach.
-    let _ = homing_system::pasted::parse::<u16>(&text, "1");
+    let _ = homing_os::pasted::parse::<u16>(&text, "1");
     let peer = spelling::peer(&text);
     if let Ok(name) = spelling::hostname(&peer) {
         assert_eq!(spelling::peer(name.as_str()), name.as_str());
@@ -150,7 +150,7 @@ pub fn lane_frames(data: &[u8]) {
 /// Fuzzes stream headers and their replies.
 pub fn stream_header(data: &[u8]) {
     if let Ok(header) = Header::decode(data) {
-        let bytes = homing_base::cbor::encode(&header);
+        let bytes = homing_types::cbor::encode(&header);
         assert_eq!(Header::decode(&bytes).as_ref(), Ok(&header));
     }
     let _ = read_reply(data);
@@ -177,12 +177,12 @@ pub fn call_log(data: &[u8]) {
     use homing_core::audit::{Fact, Hash, entry::KeyEvent};
     let query = r#"{"peer":"tag:db","denied":true,"since":"2026-11-21T03:00:00Z"}"#;
     let query = serde_json::from_str(query).expect("a valid query");
-    let filter = homing_calls::query::Filter::new(&query, None).expect("a valid limit");
+    let filter = homing_call_log::query::Filter::new(&query, None).expect("a valid limit");
     assert!(!filter.matches(data) || String::from_utf8_lossy(data).contains("\"db\""));
     let Ok(proof) = serde_json::from_slice(data) else { return };
     let (event, purpose) = ("sealed 1 call".into(), "call log".into());
     let fact = Fact::Key(KeyEvent { event, purpose, key: None, digest: Some(Hash::empty()) });
-    assert!(homing_calls::proof::verify(&proof, &fact).is_err());
+    assert!(homing_call_log::proof::verify(&proof, &fact).is_err());
 }
 
 /// Checks that bytes after a certificate do not change when it expires.

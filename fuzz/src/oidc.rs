@@ -1,9 +1,9 @@
 //! The fuzz target for what a stranger can send when joining with OIDC.
 
 use data_encoding::{BASE32_NOPAD, BASE64URL_NOPAD};
-use homing_base::{Wall, cbor};
 use homing_fleet::oidc::jwt::{KeySet, UnverifiedJwt};
 use homing_fleet::oidc::{JoinCode, wire};
+use homing_types::{Wall, cbor};
 use serde_json::Value;
 
 use super::replay::Target;

@@ -1,6 +1,5 @@
 //! Fuzz targets for homing-registry.
 
-use homing_base::{AgentRecord, IdentityKey, InstanceId, Seq, Wall};
 use homing_registry::cards::canonical;
 use homing_registry::cards::lint::lint;
 use homing_registry::cards::signature::{self, Keys, Verdict};
@@ -9,6 +8,7 @@ use homing_registry::limits::{
     CATEGORY_CHARS_MAX, PROTOCOLS_MAX, SKILLS_MAX, SUMMARY_CHARS_MAX, TAGS_MAX, TITLE_CHARS_MAX,
 };
 use homing_registry::listing::Listing;
+use homing_types::{AgentRecord, IdentityKey, InstanceId, Seq, Wall};
 
 use super::replay::Target;
 

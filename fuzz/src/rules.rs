@@ -1,11 +1,11 @@
 //! Compares the rules for paths and methods with what `hyper` and `url` read in the same bytes.
 
 use homing_api::shown::{HIDDEN, Reader, arguments};
-use homing_base::permit::{Ask, CallRate, Clause, Filter, Permit, plain_path};
+use homing_expose::exposure::secret::fuzzing::check_masking;
+use homing_expose::exposure::tools::fuzzing::asks_to_delete;
 use homing_node::fuzzing::has_method_field;
-use homing_proxy::exposure::secret::fuzzing::check_masking;
-use homing_proxy::exposure::tools::fuzzing::asks_to_delete;
-use homing_system::env_file::{Variables, parse};
+use homing_os::env_file::{Variables, parse};
+use homing_types::permit::{Ask, CallRate, Clause, Filter, Permit, plain_path};
 use hyper::Uri;
 use percent_encoding::percent_decode_str;
 use url::{Url, form_urlencoded};

@@ -2,12 +2,12 @@
 
 use std::path::Path;
 
-use homing_proxy::exposure::sift_stdout;
-use homing_proxy::import::expansion::Scope;
-use homing_proxy::import::restrictions::reservations;
-use homing_proxy::import::server::{Server, is_homing};
-use homing_proxy::import::source::Source;
-use homing_system::env_file::Variables;
+use homing_expose::exposure::sift_stdout;
+use homing_expose::import::expansion::Scope;
+use homing_expose::import::restrictions::reservations;
+use homing_expose::import::server::{Server, is_homing};
+use homing_expose::import::source::Source;
+use homing_os::env_file::Variables;
 
 use super::replay::Target;
 

@@ -22,7 +22,7 @@ const DEFAULT: &[Benchmark] = &[
     ("agent", "real daemons on loopback", |root| daemons(root, "agent")),
     ("sdk", "Go and Python streams through two daemons, interleaved rounds, medians", sdk::bench),
     ("audit", "a million entries, compared with raw disk and CPU speed", |root| {
-        cargo_bench(root, "homing-audit", "log")
+        cargo_bench(root, "homing-audit-log", "log")
     }),
     ("registry", "HTTP/1.1 with keep-alive, then 100,000 cards in SQLite and PostgreSQL", |root| {
         Ok(cargo_bench(root, "homing-registry", "http")?

@@ -14,7 +14,7 @@ pub const TIMED: &str = "timed::";
 /// The suite of the command line and its daemons.
 pub const CLI: &str = "homing/tests";
 /// The suite of the NAT lab.
-pub const LAB: &str = "homing-lab/tests";
+pub const LAB: &str = "homing-nat-lab/tests";
 /// The suite of the simulations.
 pub const SIMULATIONS: &str = "homing-sim/tests";
 /// The profile that optimises the simulator and keeps its assertions.

@@ -14,7 +14,7 @@
 use std::collections::BTreeMap;
 
 use data_encoding::BASE64;
-use homing_base::cbor;
+use homing_types::cbor;
 use minicbor::bytes::{ByteArray, ByteVec};
 use minicbor::{Decode, Encode};
 

@@ -2,9 +2,9 @@
 
 use std::time::Duration;
 
-use homing_base::with_causes;
 use homing_http::Outbound;
 use homing_http::client::read_body;
+use homing_types::with_causes;
 use reqwest::header::RETRY_AFTER;
 use reqwest::{Client, RequestBuilder, StatusCode};
 use url::Url;

@@ -37,7 +37,7 @@ impl Secret {
         let mut bytes = Zeroizing::new(Vec::new());
         file.take(SECRET_BYTES_MAX).read_to_end(&mut bytes).map_err(failed)?;
         let text =
-            homing_base::text::decode(&bytes).map_err(std::io::Error::other).map_err(failed)?;
+            homing_types::text::decode(&bytes).map_err(std::io::Error::other).map_err(failed)?;
         let text = Zeroizing::new(text.into_owned());
         Ok(Self(Zeroizing::new(text.trim().to_owned())))
     }

@@ -2,7 +2,7 @@
 
 use std::net::SocketAddr;
 
-use homing_base::{Address, InstanceId, Name, NodeId, PublicKey, RelayRef, Service};
+use homing_types::{Address, InstanceId, Name, NodeId, PublicKey, RelayRef, Service};
 use serde::{Deserialize, Serialize};
 
 use crate::dht::DhtBrief;

@@ -2,8 +2,8 @@
 //!
 //! Requirements are strings such as `tdx,mrtd=91eb…`; see [`Requirement`].
 
-use homing_base::attestation::{Claims, EvidenceKind, Requirement};
-use homing_base::{InstanceId, NodeId, Service};
+use homing_types::attestation::{Claims, EvidenceKind, Requirement};
+use homing_types::{InstanceId, NodeId, Service};
 use serde::{Deserialize, Serialize};
 
 use crate::HOMING;

@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use homing_base::NodeId;
+use homing_types::NodeId;
 use serde::{Deserialize, Serialize};
 use serde_json::{Map, Value};
 

@@ -2,7 +2,7 @@
 
 use std::collections::BTreeSet;
 
-use homing_base::NodeId;
+use homing_types::NodeId;
 use serde::{Deserialize, Serialize};
 
 use crate::Stamp;

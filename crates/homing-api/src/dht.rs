@@ -2,7 +2,7 @@
 //!
 //! With `dht.enabled = false` these operations fail with [`crate::Code::DhtDisabled`].
 
-use homing_base::NodeId;
+use homing_types::NodeId;
 use serde::{Deserialize, Serialize};
 
 use crate::peers::PeerSummary;

@@ -1,6 +1,6 @@
 //! Every agent that this node knows: its peers, fleet members and the records it has received.
 
-use homing_base::{Name, Service};
+use homing_types::{Name, Service};
 use serde::{Deserialize, Serialize};
 
 use crate::events::Event;

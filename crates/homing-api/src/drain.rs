@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use homing_base::NodeId;
+use homing_types::NodeId;
 use serde::{Deserialize, Serialize};
 
 use crate::peers::PeerSummary;

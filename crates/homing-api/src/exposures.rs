@@ -13,7 +13,7 @@
 
 use std::path::{Path, PathBuf};
 
-use homing_base::Service;
+use homing_types::Service;
 use serde::{Deserialize, Serialize};
 use url::Url;
 

@@ -1,6 +1,6 @@
 //! What a change to a fleet would do, worked out without signing it.
 
-use homing_base::NodeId;
+use homing_types::NodeId;
 use serde::{Deserialize, Serialize};
 
 use crate::schema::{Schema, described};

@@ -2,7 +2,7 @@
 
 use std::ops::Not;
 
-use homing_base::{Name, RelayRef};
+use homing_types::{Name, RelayRef};
 use serde::{Deserialize, Serialize};
 
 use crate::schema::{Schema, described};

@@ -1,6 +1,6 @@
 //! The services that a fleet's members offer, with their replicas.
 
-use homing_base::{Name, NodeId, Service};
+use homing_types::{Name, NodeId, Service};
 use serde::{Deserialize, Serialize};
 
 use crate::schema::{Schema, described};

@@ -1,6 +1,6 @@
 //! Looking after a fleet's members: their names and tags, and who has signed what.
 
-use homing_base::{Name, PublicKey};
+use homing_types::{Name, PublicKey};
 use serde::{Deserialize, Serialize};
 
 use crate::Stamp;

@@ -5,7 +5,7 @@
 
 use std::collections::BTreeMap;
 
-use homing_base::{Name, NodeId, Service};
+use homing_types::{Name, NodeId, Service};
 use serde::{Deserialize, Serialize};
 
 use crate::schema::{Schema, described};

@@ -1,8 +1,8 @@
 //! Working keys: their certificates, what a new one waits for, and the retirement of an address.
 
-use homing_base::fleet::Membership;
-use homing_base::statement::SignedStatement;
-use homing_base::{Certificate, Name, NodeId};
+use homing_types::fleet::Membership;
+use homing_types::statement::SignedStatement;
+use homing_types::{Certificate, Name, NodeId};
 use serde::{Deserialize, Serialize};
 
 use crate::peers::PeerSummary;

@@ -10,7 +10,7 @@
 //! Delivery is at least once: a message is returned again until its reader acknowledges it.
 //! The API keeps the numbers in a JSON body as they were written; see [`crate::exact_json`].
 
-use homing_base::{MessageId, NodeId, Topic};
+use homing_types::{MessageId, NodeId, Topic};
 use serde::{Deserialize, Serialize};
 
 use crate::peers::PeerSummary;

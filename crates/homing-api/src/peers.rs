@@ -1,6 +1,6 @@
 //! Peers: `status`, `ping`, `resolve`, `peers`, aliases.
 
-use homing_base::{Address, Name, NodeId, Service};
+use homing_types::{Address, Name, NodeId, Service};
 use serde::{Deserialize, Serialize};
 
 use crate::schema::{Schema, described};

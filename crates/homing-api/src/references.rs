@@ -154,7 +154,7 @@ impl Reference {
     /// Returns whether the reference lasts until it is withdrawn.
     #[must_use]
     pub fn is_lasting(&self) -> bool {
-        self.remaining_s > homing_base::fleet::limits::NEVER.0 / 2_000
+        self.remaining_s > homing_types::fleet::limits::NEVER.0 / 2_000
     }
 
     /// Says how long the reference stays resolvable without a renewal.

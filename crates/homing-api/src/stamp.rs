@@ -4,8 +4,8 @@ use std::fmt;
 use std::str::FromStr;
 use std::time::{SystemTime, UNIX_EPOCH};
 
-use homing_base::Wall;
-use homing_base::time::{Timestamp, TimestampError, parse_duration};
+use homing_types::Wall;
+use homing_types::time::{Timestamp, TimestampError, parse_duration};
 
 use crate::error::{ApiError, Code};
 

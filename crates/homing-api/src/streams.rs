@@ -12,7 +12,7 @@
 //! With `Upgrade: homing-socket` the daemon uses the caller's socket ([`crate::handover`]). The
 //! last 8,192 outcomes are remembered, and IDs are not reused after a restart.
 
-use homing_base::Service;
+use homing_types::Service;
 use serde::{Deserialize, Serialize};
 
 use crate::schema::{Schema, described};

@@ -2,7 +2,7 @@
 
 use std::ops::Not;
 
-use homing_base::{Name, NodeId, Service};
+use homing_types::{Name, NodeId, Service};
 use serde::{Deserialize, Serialize};
 use serde_json::value::RawValue;
 use serde_json::{Map, Value};

@@ -4,7 +4,7 @@
 use std::fmt::Display;
 use std::time::Duration;
 
-use homing_base::Service;
+use homing_types::Service;
 
 use crate::network::Lanes;
 use crate::peers::{Path, PathKind, Presence};
@@ -199,9 +199,9 @@ pub fn trust(facts: &TrustFacts) -> String {
 /// Warns of a peer that claims the name which `holder` has in a fleet.
 #[must_use]
 pub fn name_claimed(
-    name: &homing_base::Name,
-    fleet: &homing_base::Name,
-    holder: homing_base::NodeId,
+    name: &homing_types::Name,
+    fleet: &homing_types::Name,
+    holder: homing_types::NodeId,
 ) -> String {
     let holder = holder.fmt_short();
     format!("it is not the member {name} of fleet {fleet} ({holder}); it only claims the same name")

@@ -12,7 +12,7 @@
 //! envelope in `spec/21-attestation.md`. Not here: requesting the parts ([`crate::producer`]).
 
 use data_encoding::BASE64URL_NOPAD;
-use homing_base::cbor;
+use homing_types::cbor;
 use minicbor::{Decode, Encode};
 use ring::signature::{RSA_PKCS1_2048_8192_SHA256, RsaPublicKeyComponents};
 use serde_json::Value;

@@ -9,8 +9,8 @@
 
 use std::collections::BTreeSet;
 
-use homing_base::attestation::EvidenceKind;
-use homing_base::{Record, Wall};
+use homing_types::attestation::EvidenceKind;
+use homing_types::{Record, Wall};
 use minicbor::{Decode, Encode};
 use sha2::{Digest, Sha256, Sha512};
 

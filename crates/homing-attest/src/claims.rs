@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 use std::fmt;
 
 use data_encoding::HEXLOWER;
-use homing_base::Wall;
+use homing_types::Wall;
 use serde::{Serialize, Serializer};
 
 use crate::error::printable;

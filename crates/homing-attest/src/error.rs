@@ -2,7 +2,7 @@
 
 use std::fmt::Display;
 
-use homing_base::Wall;
+use homing_types::Wall;
 
 use crate::limits::TEXT_CHARS_MAX;
 

@@ -8,7 +8,7 @@ use std::borrow::Cow;
 use std::fmt;
 use std::str::FromStr;
 
-use homing_base::{Wall, text};
+use homing_types::{Wall, text};
 use minicbor::bytes::ByteSlice;
 use serde::{Deserialize, Serialize};
 

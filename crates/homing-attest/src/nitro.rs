@@ -8,7 +8,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use homing_base::Wall;
+use homing_types::Wall;
 use minicbor::Decoder;
 use minicbor::bytes::ByteSlice;
 use minicbor::data::Type;

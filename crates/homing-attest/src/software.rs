@@ -5,9 +5,9 @@
 use std::io::{self, Read};
 use std::path::Path;
 
-use homing_base::attestation::{Claims, EvidenceKind};
-use homing_base::sign1::{self, Envelope};
-use homing_base::{Generation, IdentityKey, PublicKey, Record, cbor};
+use homing_types::attestation::{Claims, EvidenceKind};
+use homing_types::sign1::{self, Envelope};
+use homing_types::{Generation, IdentityKey, PublicKey, Record, cbor};
 use minicbor::{Decode, Encode};
 use sha2::{Digest, Sha256};
 

@@ -5,7 +5,7 @@
 use axum::body::{Body, Bytes, to_bytes};
 use axum::http::{Request, Response, header};
 use homing_api::{ApiError, BODY_BYTES_MAX, Client, Code, operations as op};
-use homing_base::NodeId;
+use homing_types::NodeId;
 use serde::de::DeserializeOwned;
 use serde_json::Value;
 use tokio::time::timeout;

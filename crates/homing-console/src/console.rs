@@ -9,7 +9,7 @@ use homing_api::agent::Info;
 use homing_api::console::{ConsoleLink, OpenConsole};
 use homing_api::peers::PeerSummary;
 use homing_api::{ApiError, Client, Code, HOMING, Schema, Stamp, operations as op};
-use homing_base::{NodeId, Service};
+use homing_types::{NodeId, Service};
 use tokio::sync::Mutex;
 
 use crate::backend::Backend;

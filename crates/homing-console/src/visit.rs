@@ -4,7 +4,7 @@ use homing_api::agent::Info;
 use homing_api::attestation::AttestationStatus;
 use homing_api::documents::{Pending, PendingRequest};
 use homing_api::{ApiError, operations as op};
-use homing_base::NodeId;
+use homing_types::NodeId;
 use maud::Html;
 use serde::de::DeserializeOwned;
 use url::form_urlencoded;

@@ -5,22 +5,22 @@ use std::time::Duration;
 use futures_util::future::BoxFuture;
 use homing_api::peers::PeerSummary;
 use homing_api::{ApiError, Code, HOMING, HomeFlag};
-use homing_base::fleet::MemberName;
-use homing_base::{Name, NodeId, Now, Record};
 use homing_core::io::PeerRef;
 use homing_core::view::PeerView;
 use homing_core::writes::Subject;
 use homing_core::{Agent, Answer, Command, Failure};
-use homing_system::clock::Clock;
-use homing_system::opaque::Opaque;
-use homing_system::{boxed, task};
+use homing_os::clock::Clock;
+use homing_os::opaque::Opaque;
+use homing_os::{boxed, task};
+use homing_types::fleet::MemberName;
+use homing_types::{Name, NodeId, Now, Record};
 use tokio::sync::{mpsc, oneshot, watch};
 
 use crate::decisions::{Caller, Decisions, Holder, Question, read_caller};
 use crate::problem;
 use crate::problem::silence::Silence;
 
-pub use homing_system::spelling::tag_ref;
+pub use homing_os::spelling::tag_ref;
 
 /// Requests queued for the driver before callers have to wait.
 const REQUESTS_MAX: usize = 256;
@@ -368,8 +368,8 @@ pub fn peer_ref(text: &str) -> Result<PeerRef, ApiError> {
             tag.tag
         )));
     }
-    homing_system::spelling::peer(text).parse().map_err(|e: homing_base::name::LabelError| {
-        homing_system::spelling::invalid_peer(text, e.to_string())
+    homing_os::spelling::peer(text).parse().map_err(|e: homing_types::name::LabelError| {
+        homing_os::spelling::invalid_peer(text, e.to_string())
     })
 }
 

@@ -14,12 +14,12 @@ use std::time::Duration;
 
 use homing_api::fleets::Membership;
 use homing_api::peers::PeerSummary;
-use homing_base::permit::Permit;
-use homing_base::{InstanceId, NodeId, Now, Service};
 use homing_core::access::Verdict;
 use homing_core::io::PeerRef;
 use homing_core::{Agent, Answer, Command, Input, Output};
-use homing_system::clock::Clock;
+use homing_os::clock::Clock;
+use homing_types::permit::Permit;
+use homing_types::{InstanceId, NodeId, Now, Service};
 use parking_lot::Mutex;
 
 /// How long an entry lasts. The miss that follows tells the core that the peer is still in use.

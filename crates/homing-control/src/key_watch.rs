@@ -1,14 +1,14 @@
 //! The health items about a working key and its replacement.
 
 use homing_api::{ApiError, HOMING, words};
-use homing_base::{Generation, Now};
 use homing_core::Agent;
 use homing_core::io::{Event, TrustState};
 use homing_core::view::KeyView;
 use homing_home::health::Health;
 use homing_home::home::Home;
 use homing_home::identity_file;
-use homing_system::{boxed, disk};
+use homing_os::{boxed, disk};
+use homing_types::{Generation, Now};
 
 use crate::agent::AgentHandle;
 use crate::events::summary_of;

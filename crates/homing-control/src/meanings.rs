@@ -2,7 +2,7 @@
 
 use homing_api::{ApiError, Code};
 use homing_core::io::{Meaning, PeerRef};
-use homing_system::boxed;
+use homing_os::boxed;
 
 use crate::agent::AgentHandle;
 

@@ -1,11 +1,11 @@
 //! Converts fleet memberships to API types.
 
 use homing_api::{Stamp, fleets as api};
-use homing_base::fleet::{Ledger, Membership};
-use homing_base::{NodeId, Now};
 use homing_core::Agent;
 use homing_core::fleets::{assigned_name, replacement};
 use homing_core::io::RosterEntry;
+use homing_types::fleet::{Ledger, Membership};
+use homing_types::{NodeId, Now};
 
 /// Converts a membership to its API form, with the name only if the member holds it.
 pub fn membership(membership: &Membership, holds_name: bool) -> api::Membership {

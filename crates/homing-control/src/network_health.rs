@@ -1,8 +1,8 @@
 //! Derives health conditions from the state of the transport.
 
-use homing_base::RelayRef;
 use homing_home::health::Health;
 use homing_transport::health::{NetworkState, RelayFault, RelayHealth};
+use homing_types::RelayRef;
 
 /// The conditions that name a fault on the way to a relay, the most harmful first.
 pub const RELAY_FAULTS: [&str; 4] =

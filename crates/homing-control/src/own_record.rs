@@ -2,9 +2,9 @@
 
 use std::time::Duration;
 
-use homing_base::Record;
 use homing_core::Command;
 use homing_core::limits::PUBLISH_INTERVAL;
+use homing_types::Record;
 
 use crate::agent::AgentHandle;
 

@@ -4,10 +4,10 @@ use std::time::Duration;
 
 use homing_api::references::ReferenceState;
 use homing_api::words;
-use homing_base::{Mono, Now, Wall};
 use homing_core::Agent;
 use homing_core::io::ReferenceView;
 use homing_home::health::Health;
+use homing_types::{Mono, Now, Wall};
 
 /// The interval between checks for every 256 references, since each check copies all their views.
 const CHECK_INTERVAL: Duration = Duration::from_secs(5);

@@ -1,11 +1,11 @@
 //! Collects the pages of a fleet's member list.
 
 use homing_api::ApiError;
-use homing_base::NodeId;
-use homing_base::fleet::FleetId;
 use homing_core::io::{FleetCommand, Roster, RosterEntry};
 use homing_core::{Answer, Command};
-use homing_system::boxed;
+use homing_os::boxed;
+use homing_types::NodeId;
+use homing_types::fleet::FleetId;
 
 use crate::agent::{AgentHandle, expect_answer};
 

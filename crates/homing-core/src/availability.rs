@@ -1,7 +1,7 @@
 //! The message with which an agent tells its peers which calls it takes (`spec/04-mesh.md`).
 
-use homing_base::cbor::{self, CborError};
-use homing_base::limits::{MESSAGE_BYTES_MAX, SERVICES_MAX};
+use homing_types::cbor::{self, CborError};
+use homing_types::limits::{MESSAGE_BYTES_MAX, SERVICES_MAX};
 use minicbor::{Decode, Encode};
 
 use crate::io::Availability;

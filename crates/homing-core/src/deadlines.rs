@@ -2,7 +2,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use homing_base::Mono;
+use homing_types::Mono;
 
 /// At most one deadline for each key. Equal deadlines are due in the order of their keys.
 #[derive(Clone, Debug)]

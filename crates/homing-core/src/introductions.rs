@@ -2,10 +2,10 @@
 //!
 //! See `spec/04-mesh.md`.
 
-use homing_base::cbor::{self, CborError};
-use homing_base::fleet::{FleetId, NoticeId};
-use homing_base::sign1::{self, Envelope};
-use homing_base::{IdentityKey, InstanceId, NodeId, Record, Seq};
+use homing_types::cbor::{self, CborError};
+use homing_types::fleet::{FleetId, NoticeId};
+use homing_types::sign1::{self, Envelope};
+use homing_types::{IdentityKey, InstanceId, NodeId, Record, Seq};
 use minicbor::bytes::ByteVec;
 use minicbor::{Decode, Encode};
 

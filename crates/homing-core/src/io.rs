@@ -24,9 +24,9 @@ mod trust;
 use std::collections::BTreeMap;
 use std::net::SocketAddr;
 
-use homing_base::pointer::PointerKey;
-use homing_base::statement::SignedStatement;
-use homing_base::{Certificate, InstanceId, Name, NodeId, Record, RelayRef, Scope, Seq, Wall};
+use homing_types::pointer::PointerKey;
+use homing_types::statement::SignedStatement;
+use homing_types::{Certificate, InstanceId, Name, NodeId, Record, RelayRef, Scope, Seq, Wall};
 
 use crate::audit::Fact;
 use crate::audit::message::Fork;

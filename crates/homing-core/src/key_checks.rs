@@ -2,9 +2,9 @@
 //!
 //! See `spec/26-key-certificates.md`.
 
-use homing_base::cbor::{self, CborError};
-use homing_base::limits::{MESSAGE_BYTES_MAX, RECORDS_PER_MESSAGE_MAX};
-use homing_base::{Generation, NodeId};
+use homing_types::cbor::{self, CborError};
+use homing_types::limits::{MESSAGE_BYTES_MAX, RECORDS_PER_MESSAGE_MAX};
+use homing_types::{Generation, NodeId};
 use minicbor::bytes::ByteVec;
 use minicbor::{Decode, Encode};
 

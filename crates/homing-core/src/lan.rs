@@ -4,10 +4,10 @@
 
 use std::net::SocketAddr;
 
-use homing_base::fleet::limits::MEMBERSHIP_BYTES_MAX;
-use homing_base::record::{decode_direct, encode_direct};
-use homing_base::sign1::{self, Envelope};
-use homing_base::{Certificate, IdentityKey, InstanceId, NodeId, PublicKey, Wall, cbor};
+use homing_types::fleet::limits::MEMBERSHIP_BYTES_MAX;
+use homing_types::record::{decode_direct, encode_direct};
+use homing_types::sign1::{self, Envelope};
+use homing_types::{Certificate, IdentityKey, InstanceId, NodeId, PublicKey, Wall, cbor};
 use minicbor::bytes::ByteVec;
 use minicbor::{Decode, Encode};
 

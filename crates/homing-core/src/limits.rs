@@ -1,9 +1,9 @@
 //! The core's limits, each with its unit and reason; limits of the formats are in
-//! [`homing_base::limits`].
+//! [`homing_types::limits`].
 
 use std::time::Duration;
 
-use homing_base::backoff::Backoff;
+use homing_types::backoff::Backoff;
 
 /// Links of a private node. A new contact has one at each door for a moment.
 pub const LINKS_MAX: usize = 6_144;
@@ -344,5 +344,5 @@ const _: () = assert!(RECORDS_CACHED_MAX < RECORDS_PRIVATE_MAX);
 const _: () = assert!(DHT_LINKS_MAX + DHT_LINKS_INBOUND_MAX + LINKS_STRANGERS_MAX < LINKS_MAX);
 const _: () = assert!(DHT_DIALS_MAX <= DHT_DIALS_QUEUED_MAX && DHT_DIALS_MAX <= DHT_DIALS_OPEN_MAX);
 const _: () = assert!(LOOKUP_TIMEOUT.as_millis() < LOOKUP_TIMEOUT_JOINING.as_millis());
-const _: () = assert!(WATCHES_MAX * 34 + 64 < homing_base::limits::MESSAGE_BYTES_MAX);
-const _: () = assert!(WATCHES_MAX + 8 < homing_base::limits::CBOR_ITEMS_MAX);
+const _: () = assert!(WATCHES_MAX * 34 + 64 < homing_types::limits::MESSAGE_BYTES_MAX);
+const _: () = assert!(WATCHES_MAX + 8 < homing_types::limits::CBOR_ITEMS_MAX);

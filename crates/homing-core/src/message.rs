@@ -15,11 +15,11 @@
 
 use std::net::SocketAddr;
 
-use homing_base::cbor::{self, CborError};
-use homing_base::limits::MESSAGE_BYTES_MAX;
-use homing_base::record::{socket_addr_bytes, socket_addr_from_bytes};
-use homing_base::ticket::ShareSecret;
-use homing_base::{InstanceId, Name, NodeId, Record, RelayRef, Service};
+use homing_types::cbor::{self, CborError};
+use homing_types::limits::MESSAGE_BYTES_MAX;
+use homing_types::record::{socket_addr_bytes, socket_addr_from_bytes};
+use homing_types::ticket::ShareSecret;
+use homing_types::{InstanceId, Name, NodeId, Record, RelayRef, Service};
 use minicbor::bytes::ByteVec;
 use minicbor::{Decode, Encode};
 
@@ -305,8 +305,8 @@ pub struct Candidates {
     /// Local and reflexive addresses, at most 16.
     #[cbor(
         n(3),
-        encode_with = "homing_base::record::encode_direct",
-        decode_with = "homing_base::record::decode_direct"
+        encode_with = "homing_types::record::encode_direct",
+        decode_with = "homing_types::record::decode_direct"
     )]
     pub direct: Vec<SocketAddr>,
     /// Relays at which `endpoint` listens.

@@ -12,9 +12,9 @@
 use std::collections::VecDeque;
 use std::net::{IpAddr, SocketAddr};
 
-use homing_base::NodeId;
-use homing_base::ip::{is_public, is_routable};
-use homing_base::limits::DIRECT_ADDRESSES_MAX;
+use homing_types::NodeId;
+use homing_types::ip::{is_public, is_routable};
+use homing_types::limits::DIRECT_ADDRESSES_MAX;
 
 use crate::limits::{ARRIVALS_MAX, MAPPED_ADDRESSES_MAX};
 

@@ -17,7 +17,7 @@ mod sticky;
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
-use homing_base::{Mono, NodeId};
+use homing_types::{Mono, NodeId};
 use sha2::{Digest, Sha256};
 
 use crate::io::{Replica, ReplicaHealth};

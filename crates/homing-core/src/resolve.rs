@@ -7,7 +7,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
-use homing_base::{Mono, NodeId};
+use homing_types::{Mono, NodeId};
 
 use crate::deadlines::Deadlines;
 use crate::io::{Layer, LinkId};

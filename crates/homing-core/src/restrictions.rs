@@ -15,8 +15,8 @@ mod tests;
 use std::cmp::Reverse;
 use std::collections::BTreeMap;
 
-use homing_base::attestation::Requirement;
-use homing_base::{NodeId, Service, Statement, Wall, cbor};
+use homing_types::attestation::Requirement;
+use homing_types::{NodeId, Service, Statement, Wall, cbor};
 
 use crate::audit::Hash;
 

@@ -3,9 +3,9 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-use homing_base::fleet::Membership;
-use homing_base::statement::SignedStatement;
-use homing_base::{
+use homing_types::fleet::Membership;
+use homing_types::statement::SignedStatement;
+use homing_types::{
     Certificate, Generation, InstanceId, Mono, Name, NodeId, Record, RelayRef, Wall,
 };
 

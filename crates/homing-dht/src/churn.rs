@@ -11,7 +11,7 @@
 
 use std::time::Duration;
 
-use homing_base::{Mono, NodeId};
+use homing_types::{Mono, NodeId};
 
 const PRIOR_S: f64 = 3_600.0;
 const HALF_LIFE_S: f64 = 1_800.0;

@@ -7,8 +7,8 @@ use std::fmt;
 use std::net::{IpAddr, SocketAddr};
 use std::sync::Arc;
 
-use homing_base::ip::is_public;
-use homing_base::{AgentRecord, InstanceId, NodeId, RelayRef};
+use homing_types::ip::is_public;
+use homing_types::{AgentRecord, InstanceId, NodeId, RelayRef};
 
 /// A node that serves the DHT.
 #[derive(Clone, Debug, PartialEq)]

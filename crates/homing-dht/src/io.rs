@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use homing_base::NodeId;
+use homing_types::NodeId;
 
 use super::contact::Contact;
 use super::message::Message;

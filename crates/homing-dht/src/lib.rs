@@ -44,13 +44,13 @@ mod tests;
 use std::collections::{BTreeMap, VecDeque};
 use std::time::Duration;
 
-use homing_base::{Mono, NodeId, Now};
+use homing_types::{Mono, NodeId, Now};
 use rand_chacha::ChaCha8Rng;
 use rand_core::{Rng, SeedableRng};
 
 pub use config::{Config, ConfigError, DhtRole, DhtSettings, Intervals, Mode, Recovery};
 pub use contact::{Contact, Distance, Locator, Reach};
-pub use homing_base::InvalidValue;
+pub use homing_types::InvalidValue;
 pub use io::{Class, CommandId, DhtCommand, DhtInput, DhtOutput, Outcome, Report, Stats, Step};
 pub use message::{Body, Message, Verdict};
 pub use value::{Item, Kind, Slot, Value};

@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use homing_base::rate::Rate;
+use homing_types::rate::Rate;
 
 use crate::cluster::Bounds;
 
@@ -133,6 +133,6 @@ pub const SWAP_WINDOW: Duration = Duration::from_secs(3_600);
 
 const _: () = assert!(ALPHA <= ALPHA_LAST && ALPHA_LAST <= K);
 const _: () = assert!(CANDIDATES_MAX >= 3 * K && K <= K_MAX);
-const _: () = assert!(contact_bytes_max(K_MAX) < homing_base::limits::MESSAGE_BYTES_MAX / 2);
+const _: () = assert!(contact_bytes_max(K_MAX) < homing_types::limits::MESSAGE_BYTES_MAX / 2);
 const _: () = assert!(RATED_PEERS.is_power_of_two());
 const _: () = assert!(CLAIMS_PER_NAME_MAX <= VALUES_PER_ANSWER_MAX);

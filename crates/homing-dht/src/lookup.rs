@@ -11,7 +11,7 @@
 
 use std::time::Duration;
 
-use homing_base::NodeId;
+use homing_types::NodeId;
 
 use super::contact::{Contact, Locator, id_prefix};
 use super::limits::{CANDIDATES_MAX, CANDIDATES_PER_PATH, GROUP_PER_LOOKUP, K_MAX, PATH_WIDTH};

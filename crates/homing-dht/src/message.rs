@@ -10,7 +10,7 @@
 //! Leaving                       (no answer)           any request → Busy
 //! ```
 
-use homing_base::NodeId;
+use homing_types::NodeId;
 
 use crate::cluster::Leaf;
 

@@ -3,7 +3,7 @@
 //! ```text
 //! /homing/dht/kademlia        /homing/dht/cluster/S        S: members above which a cluster splits
 //! ```
-//! The mode is published as a bound [`homing_base::Reference`] named [`SETTING_NAME`], owned by an
+//! The mode is published as a bound [`homing_types::Reference`] named [`SETTING_NAME`], owned by an
 //! identity that all nodes are configured with. It is signed and resolved like any other reference;
 //! see `spec/08-dht.md`. [`Advisor`] picks the mode from the owner's measurements:
 //!
@@ -18,7 +18,7 @@
 
 use std::time::Duration;
 
-use homing_base::Mono;
+use homing_types::Mono;
 
 use super::Mode;
 use crate::cluster::Bounds;

@@ -1,6 +1,6 @@
 //! Decides which stored values another node is offered, so that copies follow the closest nodes.
 
-use homing_base::{Mono, Now};
+use homing_types::{Mono, Now};
 
 use super::Dht;
 use super::contact::{Contact, Distance, Locator};

@@ -9,7 +9,7 @@
 //! at least [`PARTITION_STRANGERS`] unknown ones, the node looks itself up starting from them. The
 //! threshold keeps an ordinary join from triggering k lookups.
 
-use homing_base::Now;
+use homing_types::Now;
 
 use super::Dht;
 use super::contact::{Contact, Locator};

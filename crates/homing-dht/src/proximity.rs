@@ -7,7 +7,7 @@
 
 use std::time::Duration;
 
-use homing_base::{Mono, Now};
+use homing_types::{Mono, Now};
 
 use super::Dht;
 use super::contact::{Contact, Locator};

@@ -3,8 +3,8 @@
 //! Peers hash into [`RATED_PEERS`] rows. A row belongs to one peer until it has refilled; a peer that
 //! finds its row taken shares it, so a flood can slow down some strangers but never grow the table.
 
-use homing_base::rate::Bucket;
-use homing_base::{Mono, NodeId};
+use homing_types::rate::Bucket;
+use homing_types::{Mono, NodeId};
 
 use super::contact::id_prefix;
 use super::limits::{QUESTIONS, RATED_PEERS, STORES, VERIFIES};

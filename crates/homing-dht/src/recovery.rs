@@ -7,7 +7,7 @@
 use std::collections::VecDeque;
 use std::time::Duration;
 
-use homing_base::{Mono, NodeId, Now};
+use homing_types::{Mono, NodeId, Now};
 use rand_core::Rng;
 
 use super::Dht;

@@ -3,7 +3,7 @@
 
 use std::time::Duration;
 
-use homing_base::{Mono, NodeId};
+use homing_types::{Mono, NodeId};
 
 use super::contact::Contact;
 use super::io::Class;

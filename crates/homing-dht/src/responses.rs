@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use homing_base::{NodeId, Now};
+use homing_types::{NodeId, Now};
 
 use super::contact::{Contact, Locator, id_prefix};
 use super::limits::CONTACTS_PER_ANSWER_MAX;

@@ -5,7 +5,7 @@
 
 use std::time::Duration;
 
-use homing_base::backoff::Backoff;
+use homing_types::backoff::Backoff;
 
 use super::limits::{RTO_MAX, RTO_MIN, RTO_UNKNOWN};
 

@@ -11,7 +11,7 @@
 use std::cmp::Ordering;
 use std::time::Duration;
 
-use homing_base::{Mono, NodeId, Now};
+use homing_types::{Mono, NodeId, Now};
 
 use super::contact::{Contact, Distance, Locator, flip_bit};
 use super::io::{Class, CommandId, DhtOutput, Outcome, Report, Step};

@@ -1,6 +1,6 @@
 //! Serves requests. Handlers never send requests themselves; they queue contacts for verification.
 
-use homing_base::{NodeId, Now, Wall};
+use homing_types::{NodeId, Now, Wall};
 
 use super::contact::{Contact, Distance, Locator, id_prefix};
 use super::io::Class;

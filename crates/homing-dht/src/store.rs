@@ -7,7 +7,7 @@
 use std::cmp::Ordering;
 use std::collections::{BTreeMap, BTreeSet};
 
-use homing_base::{Mono, NodeId, Now, Wall};
+use homing_types::{Mono, NodeId, Now, Wall};
 
 use super::contact::{Distance, id_prefix};
 use super::limits::{

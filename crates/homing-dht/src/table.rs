@@ -16,7 +16,7 @@
 
 use std::ops::Range;
 
-use homing_base::{Mono, NodeId};
+use homing_types::{Mono, NodeId};
 
 use super::contact::{Contact, Distance, Locator, id_prefix};
 use super::limits::{

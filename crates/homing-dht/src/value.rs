@@ -14,8 +14,8 @@ use std::cmp::Ordering;
 use std::fmt;
 use std::sync::Arc;
 
-use homing_base::limits::{CERTIFIED_RECORD_BYTES_MAX, REFERENCE_BYTES_MAX};
-use homing_base::{
+use homing_types::limits::{CERTIFIED_RECORD_BYTES_MAX, REFERENCE_BYTES_MAX};
+use homing_types::{
     Generation, InvalidValue, IpnsError, NodeId, Now, Record, RecordError, Reference,
     ReferenceError, Seq, UnverifiedRecord, Wall,
 };

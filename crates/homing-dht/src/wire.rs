@@ -15,10 +15,10 @@
 
 use std::sync::Arc;
 
-use homing_base::cbor::{self, CborError};
-use homing_base::limits::{MESSAGE_BYTES_MAX, REFERENCE_BYTES_MAX};
-use homing_base::record::{socket_addr_bytes, socket_addr_from_bytes};
-use homing_base::{InstanceId, NodeId, RelayRef};
+use homing_types::cbor::{self, CborError};
+use homing_types::limits::{MESSAGE_BYTES_MAX, REFERENCE_BYTES_MAX};
+use homing_types::record::{socket_addr_bytes, socket_addr_from_bytes};
+use homing_types::{InstanceId, NodeId, RelayRef};
 use minicbor::decode::{Decoder, Error as DecodeError};
 use minicbor::encode::{Encoder, Error as EncodeError, Write};
 use minicbor::{Decode, Encode};

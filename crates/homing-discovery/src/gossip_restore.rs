@@ -5,11 +5,11 @@
 
 use std::path::{Path, PathBuf};
 
-use homing_base::{Record, UnverifiedRecord};
 use homing_control::agent::AgentHandle;
 use homing_core::Command;
 use homing_home::store::STARTUP_ROWS_MAX;
-use homing_system::boxed;
+use homing_os::boxed;
+use homing_types::{Record, UnverifiedRecord};
 use rusqlite::{Connection, OpenFlags};
 use tokio::sync::mpsc;
 

@@ -6,7 +6,7 @@ use std::time::Duration;
 use homing_control::agent::AgentHandle;
 use homing_core::Command;
 use homing_home::config::PublicAddress;
-use homing_system::boxed;
+use homing_os::boxed;
 
 /// How often a name is resolved again. That is the usual lifetime of a dynamic DNS record.
 const REFRESH: Duration = Duration::from_secs(60);

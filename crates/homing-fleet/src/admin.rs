@@ -6,15 +6,15 @@ use homing_api::fleet_admin::CREATOR_LIFETIME;
 use homing_api::fleets::{CreateFleet, Fleet, FleetList};
 use homing_api::peers::AliasKind;
 use homing_api::{ApiError, Code, HOMING, Schema};
-use homing_base::fleet::{ADMIN_TAG, Body, FleetId, Invitation, Ledger, Token};
-use homing_base::{Name, NodeId, RelayRef};
 use homing_control::agent::peer_ref;
 use homing_control::problem::fleet as problem;
 use homing_core::io::PeerRef;
 use homing_core::limits::PREFIX_DIGITS_MIN;
 use homing_home::config::keys::nearest;
 use homing_home::identity_file;
-use homing_system::boxed;
+use homing_os::boxed;
+use homing_types::fleet::{ADMIN_TAG, Body, FleetId, Invitation, Ledger, Token};
+use homing_types::{Name, NodeId, RelayRef};
 use parking_lot::Mutex;
 
 use crate::Daemon;

@@ -10,14 +10,14 @@
 
 use std::time::Duration;
 
-use homing_base::fleet::limits::LEDGER_BYTES_MAX;
-use homing_base::fleet::{FleetId, Ledger, Notice};
-use homing_base::{Mono, RelayRef, Wall};
 use homing_core::Command;
 use homing_core::io::FleetCommand;
+use homing_os::boxed;
 use homing_streams::dialer::Dialer;
-use homing_system::boxed;
 use homing_transport::unauthenticated;
+use homing_types::fleet::limits::LEDGER_BYTES_MAX;
+use homing_types::fleet::{FleetId, Ledger, Notice};
+use homing_types::{Mono, RelayRef, Wall};
 use tokio::time::{sleep, timeout};
 
 use crate::{clock, update};

@@ -5,12 +5,12 @@ use std::time::Duration;
 use homing_api::fleet_upkeep::AssignMember;
 use homing_api::fleets::FleetChange;
 use homing_api::{ApiError, Code, HOMING};
-use homing_base::fleet::{Assignment, Invitation, Ledger, Notice, Party};
-use homing_base::{Name, NodeId, PublicKey};
 use homing_control::problem::fleet as problem;
 use homing_core::fleets::replacement;
 use homing_core::io::RosterEntry;
-use homing_system::{boxed, spelling};
+use homing_os::{boxed, spelling};
+use homing_types::fleet::{Assignment, Invitation, Ledger, Notice, Party};
+use homing_types::{Name, NodeId, PublicKey};
 
 use crate::admin::Admin;
 use crate::desk::client::Silence;

@@ -1,7 +1,7 @@
 //! The clocks of a signer. A test can move the wall clock, to let years pass.
 
-use homing_base::Wall;
-pub(crate) use homing_system::clock::since_boot;
+pub(crate) use homing_os::clock::since_boot;
+use homing_types::Wall;
 
 /// Reads the wall clock.
 pub(crate) fn wall() -> Wall {
@@ -9,5 +9,5 @@ pub(crate) fn wall() -> Wall {
     if let Some(now) = crate::tests::world::signer_time() {
         return now;
     }
-    homing_system::clock::wall()
+    homing_os::clock::wall()
 }

@@ -5,10 +5,10 @@ use std::time::Duration;
 use homing_api::fleet_admin::{CheckUpdate, CompactFleet};
 use homing_api::fleets::FleetChange;
 use homing_api::{ApiError, Code, words};
-use homing_base::Wall;
-use homing_base::fleet::Ledger;
 use homing_control::problem::fleet as problem;
-use homing_system::boxed;
+use homing_os::boxed;
+use homing_types::Wall;
+use homing_types::fleet::Ledger;
 
 use crate::admin::Admin;
 use crate::signer::Signer;

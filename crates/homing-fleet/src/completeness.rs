@@ -2,10 +2,10 @@
 
 use homing_api::fleets::FleetChange;
 use homing_api::{ApiError, Code, HOMING};
-use homing_base::Name;
-use homing_base::fleet::Ledger;
 use homing_control::problem::fleet as problem;
-use homing_system::boxed;
+use homing_os::boxed;
+use homing_types::Name;
+use homing_types::fleet::Ledger;
 
 use crate::admin::Admin;
 

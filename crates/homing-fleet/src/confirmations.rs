@@ -10,14 +10,14 @@ use std::time::Duration;
 
 use data_encoding::BASE64URL_NOPAD;
 use homing_api::ApiError;
-use homing_base::fleet::{FleetError, FleetId, Invitation, Ledger, Notice, NoticeId};
-use homing_base::{Name, NodeId};
 use homing_control::agent::blocking;
 use homing_control::problem::fleet as problem;
 use homing_core::Command;
 use homing_core::io::FleetCommand;
 use homing_home::home::Home;
 use homing_streams::dialer::Dialer;
+use homing_types::fleet::{FleetError, FleetId, Invitation, Ledger, Notice, NoticeId};
+use homing_types::{Name, NodeId};
 
 use crate::keyring::Keyring;
 use crate::oidc::authority::Authority;

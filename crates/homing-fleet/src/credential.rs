@@ -1,8 +1,8 @@
 //! The two things that an agent can join a fleet with: a token or a join code.
 
 use homing_api::{ApiError, Code};
-use homing_base::fleet::{Ledger, Token};
 use homing_home::home::Home;
+use homing_types::fleet::{Ledger, Token};
 
 use crate::oidc::application::Application;
 use crate::oidc::code::JoinCode;

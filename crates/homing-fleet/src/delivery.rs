@@ -1,6 +1,6 @@
 //! Who has received a change.
 
-use homing_base::RelayRef;
+use homing_types::RelayRef;
 
 /// What a command has learnt while it published, beyond its result.
 #[derive(Clone, Debug, Default)]

@@ -6,9 +6,9 @@ use homing_api::documents::{FleetDelegate, FleetDetails, FleetMember, Invitation
 use homing_api::fleet_admin::LedgerUsage;
 use homing_api::fleets::FleetRemoval;
 use homing_api::{ApiError, Schema, Stamp};
-use homing_base::fleet::{Invitation, Ledger};
-use homing_base::{Name, PublicKey};
-use homing_system::boxed;
+use homing_os::boxed;
+use homing_types::fleet::{Invitation, Ledger};
+use homing_types::{Name, PublicKey};
 
 use crate::admin::Admin;
 use crate::view;

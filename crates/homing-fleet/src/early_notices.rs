@@ -1,6 +1,6 @@
 //! Decides which of the notices from a fast clock still stand.
 
-use homing_base::fleet::{Body, Ledger, Notice};
+use homing_types::fleet::{Body, Ledger, Notice};
 
 use crate::clock;
 

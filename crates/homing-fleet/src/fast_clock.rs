@@ -1,7 +1,7 @@
 //! Signs again what was signed while the clock was ahead, and that no node has accepted.
 
 use homing_api::{ApiError, HOMING, words};
-use homing_base::fleet::{Body, Ledger, Notice};
+use homing_types::fleet::{Body, Ledger, Notice};
 
 use crate::admin::Admin;
 use crate::clock;

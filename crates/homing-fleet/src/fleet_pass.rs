@@ -5,7 +5,7 @@
 //! those that deny it with a reason that contains the fleet's ID.
 
 use data_encoding::BASE64URL_NOPAD;
-use homing_base::fleet::{FleetId, Ledger, Membership, Notice};
+use homing_types::fleet::{FleetId, Ledger, Membership, Notice};
 
 use crate::update;
 

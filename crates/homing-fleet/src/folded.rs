@@ -8,8 +8,8 @@ use std::fs;
 
 use data_encoding::BASE64URL_NOPAD;
 use homing_api::ApiError;
-use homing_base::Name;
-use homing_base::fleet::Notice;
+use homing_types::Name;
+use homing_types::fleet::Notice;
 
 use crate::keyring::{self, Keyring};
 

@@ -7,10 +7,10 @@ use std::collections::BTreeSet;
 
 use homing_api::HOMING;
 use homing_api::documents::FleetMembers;
-use homing_base::fleet::{Invitation, Ledger, Policy, Rule};
-use homing_base::{Name, PublicKey};
 use homing_core::io::RosterEntry;
-use homing_system::boxed;
+use homing_os::boxed;
+use homing_types::fleet::{Invitation, Ledger, Policy, Rule};
+use homing_types::{Name, PublicKey};
 
 use crate::admin::Admin;
 use crate::policy_review::named;

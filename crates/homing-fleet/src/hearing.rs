@@ -8,10 +8,10 @@ use std::time::Duration;
 use futures_util::StreamExt;
 use futures_util::stream::FuturesUnordered;
 use homing_api::{ApiError, Code, HOMING, words};
-use homing_base::fleet::{FleetId, Ledger, Notice};
-use homing_base::{IdentityKey, Name, RelayRef, Wall};
 use homing_core::io::RosterEntry;
-use homing_system::boxed;
+use homing_os::boxed;
+use homing_types::fleet::{FleetId, Ledger, Notice};
+use homing_types::{IdentityKey, Name, RelayRef, Wall};
 use tokio::time::timeout;
 
 use crate::admin::Admin;

@@ -4,10 +4,10 @@ use std::collections::BTreeMap;
 
 use homing_api::fleet_upkeep::{FleetHistory, SignedChange};
 use homing_api::{ApiError, Code, HOMING, Stamp, words};
-use homing_base::fleet::limits::NOTICE_BYTES_MAX;
-use homing_base::fleet::{Body, Invitation, Ledger, NamePattern, Notice, RelayEntry, short_key};
-use homing_base::{Name, NodeId, PublicKey};
-use homing_system::{boxed, text_file};
+use homing_os::{boxed, text_file};
+use homing_types::fleet::limits::NOTICE_BYTES_MAX;
+use homing_types::fleet::{Body, Invitation, Ledger, NamePattern, Notice, RelayEntry, short_key};
+use homing_types::{Name, NodeId, PublicKey};
 
 use crate::admin::Admin;
 use crate::keyring::{self, Keyring};

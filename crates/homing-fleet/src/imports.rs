@@ -3,10 +3,10 @@
 use homing_api::fleet_admin::{CheckUpdate, FleetLosses};
 use homing_api::fleets::FleetChange;
 use homing_api::{ApiError, Code, HOMING};
-use homing_base::fleet::Ledger;
-use homing_base::{IdentityKey, identity};
 use homing_control::problem::fleet as problem;
-use homing_system::boxed;
+use homing_os::boxed;
+use homing_types::fleet::Ledger;
+use homing_types::{IdentityKey, identity};
 use serde::{Deserialize, Serialize};
 
 use crate::admin::{Admin, expect_fleet};

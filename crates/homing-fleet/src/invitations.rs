@@ -8,17 +8,17 @@ use homing_api::documents::{FleetMember, FleetMembers, InviteRequest, Invited};
 use homing_api::fleet_admin::{CloseInvitation, ExtendInvitation, ExtendedInvitation};
 use homing_api::fleets::FleetChange;
 use homing_api::{ApiError, Code, HOMING, Schema};
-use homing_base::fleet::limits::{NEVER, TOKEN_PEERS_MAX};
-use homing_base::fleet::{
-    Body, Invitation, Ledger, NamePattern, Notice, Token, UseLimit, short_key,
-};
-use homing_base::limits::RELAYS_MAX;
-use homing_base::{Name, NodeId, PublicKey, Ticket, Wall};
 use homing_control::problem::fleet as problem;
 use homing_core::io::PeerHint;
 use homing_home::config::peer_hint;
 use homing_home::identity_file;
-use homing_system::{boxed, pasted, spelling};
+use homing_os::{boxed, pasted, spelling};
+use homing_types::fleet::limits::{NEVER, TOKEN_PEERS_MAX};
+use homing_types::fleet::{
+    Body, Invitation, Ledger, NamePattern, Notice, Token, UseLimit, short_key,
+};
+use homing_types::limits::RELAYS_MAX;
+use homing_types::{Name, NodeId, PublicKey, Ticket, Wall};
 
 use crate::admin::{Admin, expect_fleet, is_prefix, only};
 use crate::relays::for_token;

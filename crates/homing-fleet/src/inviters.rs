@@ -6,9 +6,9 @@ use std::time::Duration;
 use homing_api::documents::InviteRequest;
 use homing_api::fleets::FleetChange;
 use homing_api::{ApiError, Code};
-use homing_base::Name;
-use homing_base::fleet::{Body, Invitation, InviteFault, InviteLimits, Ledger};
-use homing_system::boxed;
+use homing_os::boxed;
+use homing_types::Name;
+use homing_types::fleet::{Body, Invitation, InviteFault, InviteLimits, Ledger};
 
 use crate::admin::Admin;
 use crate::clock;

@@ -1,9 +1,9 @@
 //! Puts into words what a delegate key with limits can do.
 
 use homing_api::{ApiError, words};
-use homing_base::PublicKey;
-use homing_base::fleet::{FleetError, InviteLimits, Ledger};
 use homing_control::problem::fleet as problem;
+use homing_types::PublicKey;
+use homing_types::fleet::{FleetError, InviteLimits, Ledger};
 
 /// Explains why `key` could not sign, and says what it can do if it has limits.
 pub(crate) fn refusal(ledger: &Ledger, key: PublicKey, error: &FleetError) -> ApiError {

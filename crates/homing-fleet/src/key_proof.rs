@@ -3,8 +3,8 @@
 use std::time::Duration;
 
 use data_encoding::BASE64URL_NOPAD;
-use homing_base::fleet::Ledger;
-use homing_base::{IdentityKey, NodeId, PublicKey, Wall, cbor, sign1};
+use homing_types::fleet::Ledger;
+use homing_types::{IdentityKey, NodeId, PublicKey, Wall, cbor, sign1};
 use minicbor::{Decode, Encode};
 
 use crate::keyring::Keyring;
@@ -54,7 +54,7 @@ pub fn verify(now: Wall, ledger: &Ledger, peer: NodeId, proof: &str) -> bool {
 
 #[cfg(test)]
 mod tests {
-    use homing_base::fleet::FleetId;
+    use homing_types::fleet::FleetId;
 
     use super::*;
 

@@ -20,12 +20,12 @@ use std::path::{Path, PathBuf};
 
 use data_encoding::BASE64URL_NOPAD;
 use homing_api::{ApiError, Code};
-use homing_base::fleet::{Body, FleetError, Ledger, Notice};
-use homing_base::{IdentityKey, Name, PublicKey, identity};
 use homing_control::problem::fleet as problem;
 use homing_home::home::Home;
 use homing_home::identity_file;
-use homing_system::{disk, text_file};
+use homing_os::{disk, text_file};
+use homing_types::fleet::{Body, FleetError, Ledger, Notice};
+use homing_types::{IdentityKey, Name, PublicKey, identity};
 use zeroize::Zeroizing;
 
 use crate::early_notices::withdraw_overruled;
@@ -334,7 +334,7 @@ pub(crate) fn delegate_name(ledger: &Ledger, wanted: PublicKey) -> Option<Name> 
 mod tests {
     use std::time::Duration;
 
-    use homing_base::fleet::{Action, FleetId, Invitation, Membership, Notice, Policy, Terms};
+    use homing_types::fleet::{Action, FleetId, Invitation, Membership, Notice, Policy, Terms};
 
     use super::*;
 

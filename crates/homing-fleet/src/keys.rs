@@ -5,11 +5,11 @@ use std::path::Path;
 
 use homing_api::fleets::FleetChange;
 use homing_api::{ApiError, Code, HOMING};
-use homing_base::fleet::{Body, Ledger};
-use homing_base::{Name, PublicKey, identity};
 use homing_control::problem::fleet as problem;
 use homing_home::identity_file;
-use homing_system::boxed;
+use homing_os::boxed;
+use homing_types::fleet::{Body, Ledger};
+use homing_types::{Name, PublicKey, identity};
 
 use crate::admin::Admin;
 use crate::imports::DelegateFile;

@@ -6,13 +6,13 @@
 use std::time::Duration;
 
 use homing_api::ApiError;
-use homing_base::fleet::{FleetError, FleetId};
 use homing_control::agent::AgentHandle;
 use homing_control::problem::fleet as problem;
 use homing_core::Command;
 use homing_core::fleets::is_provisional;
 use homing_core::io::{FleetCommand, FleetView};
 use homing_home::home::Home;
+use homing_types::fleet::{FleetError, FleetId};
 
 use crate::routes::{self, Route};
 use crate::view;

@@ -5,7 +5,7 @@
 //!                        ├──hears from and publishes to──► each relay's desk
 //!                        └──and through──► Daemon (a Client or a Node), if one is running
 //! ```
-//! The formats are in [`homing_base::fleet`] and the protocol is in the core.
+//! The formats are in [`homing_types::fleet`] and the protocol is in the core.
 
 #![allow(clippy::missing_errors_doc, reason = "`Admin` documents the errors of its methods once")]
 

@@ -5,12 +5,12 @@
 
 use homing_api::fleet_admin::FleetLosses;
 use homing_api::{ApiError, Schema, words};
-use homing_base::fleet::{Body, FleetError, Ledger, Notice, NoticeId, short_key};
-use homing_base::{NodeId, PublicKey};
 use homing_control::agent::AgentHandle;
 use homing_control::problem::fleet as problem;
 use homing_core::io::RosterEntry;
-use homing_system::boxed;
+use homing_os::boxed;
+use homing_types::fleet::{Body, FleetError, Ledger, Notice, NoticeId, short_key};
+use homing_types::{NodeId, PublicKey};
 
 use crate::signer::Signer;
 use crate::{clock, roster};

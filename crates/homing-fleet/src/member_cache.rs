@@ -4,8 +4,8 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use homing_api::documents::FleetMember;
-use homing_base::Record;
 use homing_control::agent::AgentHandle;
+use homing_types::Record;
 use parking_lot::Mutex;
 use tokio::sync::{Semaphore, oneshot};
 

@@ -4,15 +4,15 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use homing_api::{ApiError, Stamp};
-use homing_base::fleet::{FleetError, Membership};
-use homing_base::{Name, Wall};
 use homing_control::events::Events;
 use homing_control::problem::fleet::is_untimely;
 use homing_core::io::{FleetView, NameObstacle};
 use homing_home::health;
 use homing_home::home::Home;
+use homing_os::{boxed, clock};
 use homing_streams::dialer::Dialer;
-use homing_system::{boxed, clock};
+use homing_types::fleet::{FleetError, Membership};
+use homing_types::{Name, Wall};
 use serde_json::json;
 use tracing::{info, warn};
 

@@ -3,10 +3,10 @@
 use homing_api::documents::{FleetMember, FleetPolicy, PolicyRule, PolicyVerdict, TestPolicy};
 use homing_api::fleets::{FleetChange, SetPolicy};
 use homing_api::{ApiError, Code, HOMING, Schema};
-use homing_base::fleet::{Action, Ledger, Policy, Rule, Selector};
-use homing_base::permit::ExampleRequest;
-use homing_base::{Name, NodeId, Service};
-use homing_system::boxed;
+use homing_os::boxed;
+use homing_types::fleet::{Action, Ledger, Policy, Rule, Selector};
+use homing_types::permit::ExampleRequest;
+use homing_types::{Name, NodeId, Service};
 
 use crate::admin::Admin;
 use crate::history::is_own;
@@ -75,7 +75,7 @@ impl Admin<'_> {
     /// Returns the policy that was last set here, with its text.
     fn written(&self, fleet: &Name) -> Option<(String, Policy)> {
         let path = self.keyring.file(fleet, POLICY);
-        let text = homing_system::text_file::read(&path, policy_file::BYTES_MAX).ok()?;
+        let text = homing_os::text_file::read(&path, policy_file::BYTES_MAX).ok()?;
         let policy = policy_file::parse(&text).ok()?;
         Some((text, policy))
     }

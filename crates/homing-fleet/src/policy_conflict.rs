@@ -1,8 +1,8 @@
 //! Describes what is lost when one policy takes the place of another.
 
 use homing_api::words;
-use homing_base::PublicKey;
-use homing_base::fleet::{Ledger, Notice, Policy, short_key};
+use homing_types::PublicKey;
+use homing_types::fleet::{Ledger, Notice, Policy, short_key};
 
 use crate::history::is_own;
 use crate::losses::is_dismissed;

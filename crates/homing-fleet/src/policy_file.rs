@@ -1,8 +1,8 @@
 //! Parses and prints a fleet's policy as TOML.
 
 use homing_api::{ApiError, Code};
-use homing_base::Name;
-use homing_base::fleet::{Ledger, Policy, PolicyPart};
+use homing_types::Name;
+use homing_types::fleet::{Ledger, Policy, PolicyPart};
 
 use crate::policy_review::PolicyReview;
 use crate::policy_tests::{self, Fault, Known};

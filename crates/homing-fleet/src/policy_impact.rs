@@ -5,10 +5,10 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use homing_api::call_map::{CallEdge, CallMap, CallMapQuery, ToolEdge};
 use homing_api::words::count;
-use homing_base::fleet::{Ledger, Policy, Verdict};
-use homing_base::permit::{ExampleRequest, Filter};
-use homing_base::{Name, Service};
-use homing_system::boxed;
+use homing_os::boxed;
+use homing_types::fleet::{Ledger, Policy, Verdict};
+use homing_types::permit::{ExampleRequest, Filter};
+use homing_types::{Name, Service};
 
 use crate::admin::Admin;
 use crate::policy_review::{PolicyReview, named};

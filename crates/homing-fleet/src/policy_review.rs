@@ -5,8 +5,8 @@ use std::collections::BTreeSet;
 use homing_api::documents::FleetMember;
 use homing_api::fleet_services::FleetService;
 use homing_api::words::abridged;
-use homing_base::fleet::{ADMIN_TAG, Ledger, Policy, PolicyPart, Reason, Rule, Selector};
-use homing_base::{NodeId, Service};
+use homing_types::fleet::{ADMIN_TAG, Ledger, Policy, PolicyPart, Reason, Rule, Selector};
+use homing_types::{NodeId, Service};
 use serde::Serialize;
 
 use crate::policy_tests::Subject;

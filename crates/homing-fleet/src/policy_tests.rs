@@ -2,8 +2,8 @@
 
 use homing_api::HOMING;
 use homing_api::documents::FleetMember;
-use homing_base::fleet::{Ledger, Party, Policy, PolicyTest, Selector};
-use homing_base::{Name, NodeId, Service};
+use homing_types::fleet::{Ledger, Party, Policy, PolicyTest, Selector};
+use homing_types::{Name, NodeId, Service};
 
 /// The most calls that one policy's tests may stand for, which bounds the time they take.
 const CALLS_MAX: usize = 100_000;

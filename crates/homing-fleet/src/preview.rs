@@ -6,7 +6,7 @@ use homing_api::documents::RevokeInvitation;
 use homing_api::fleet_preview::{FleetPreview, PreviewFleetChange};
 use homing_api::trust::exceptions;
 use homing_api::{ApiError, Code};
-use homing_system::boxed;
+use homing_os::boxed;
 
 use crate::admin::Admin;
 

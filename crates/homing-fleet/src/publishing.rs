@@ -8,10 +8,10 @@ use homing_api::documents::ApplyUpdate;
 use homing_api::fleet_admin::CheckUpdate;
 use homing_api::fleets::FleetChange;
 use homing_api::{ApiError, Code};
-use homing_base::fleet::{Ledger, Notice};
-use homing_base::{IdentityKey, RelayRef};
 use homing_core::io::RosterEntry;
-use homing_system::boxed;
+use homing_os::boxed;
+use homing_types::fleet::{Ledger, Notice};
+use homing_types::{IdentityKey, RelayRef};
 
 use crate::admin::Admin;
 use crate::delivery::{Delivery, Receipt};

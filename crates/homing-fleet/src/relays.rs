@@ -6,12 +6,12 @@ use homing_api::fleet_relays::{AddFleetRelay, FleetRelay, FleetRelays, RemoveFle
 use homing_api::fleets::FleetChange;
 use homing_api::hint::shell_quote;
 use homing_api::{ApiError, Code, HOMING, Schema};
-use homing_base::fleet::limits::FLEET_RELAYS_MAX;
-use homing_base::fleet::{Ledger, confirmer_name, rank_relays};
-use homing_base::limits::RELAYS_MAX;
-use homing_base::{PublicKey, RelayRef};
-use homing_system::boxed;
+use homing_os::boxed;
 use homing_transport::relay_node;
+use homing_types::fleet::limits::FLEET_RELAYS_MAX;
+use homing_types::fleet::{Ledger, confirmer_name, rank_relays};
+use homing_types::limits::RELAYS_MAX;
+use homing_types::{PublicKey, RelayRef};
 
 use crate::admin::Admin;
 

@@ -9,12 +9,12 @@ use homing_api::documents::{FleetMember, FleetMembers, RevokeInvitation};
 use homing_api::fleet_admin::ReadmitMember;
 use homing_api::fleets::{FleetChange, RemoveMember};
 use homing_api::{ApiError, Code, HOMING, words};
-use homing_base::fleet::limits::REMOVAL_MEMBERS_MAX;
-use homing_base::fleet::{Body, Invitation, Ledger, Notice, NoticeId, short_key};
-use homing_base::{NodeId, PublicKey, Wall};
 use homing_control::agent::peer_ref;
 use homing_core::io::{PeerRef, RosterEntry};
-use homing_system::boxed;
+use homing_os::boxed;
+use homing_types::fleet::limits::REMOVAL_MEMBERS_MAX;
+use homing_types::fleet::{Body, Invitation, Ledger, Notice, NoticeId, short_key};
+use homing_types::{NodeId, PublicKey, Wall};
 
 use crate::admin::{Admin, is_prefix, only};
 use crate::invitations::{Named, closure, members_of};

@@ -1,8 +1,8 @@
 //! Keeps a new name from changing which rules apply to a member.
 
 use homing_api::{ApiError, Code, HOMING};
-use homing_base::Name;
-use homing_base::fleet::{Party, Policy, Rule};
+use homing_types::Name;
+use homing_types::fleet::{Party, Policy, Rule};
 
 /// The rules that a refusal quotes. The others are only counted.
 const QUOTED_MAX: usize = 5;

@@ -4,10 +4,10 @@ use std::collections::BTreeMap;
 
 use data_encoding::{BASE64URL_NOPAD, HEXLOWER};
 use homing_api::fleet_upkeep::FleetMemberships;
-use homing_base::fleet::{Invitation, Ledger, Membership, Notice, NoticeId};
 pub use homing_control::roster::{MEMBERS_MAX, all, page};
 use homing_core::Agent;
 use homing_core::io::{FleetView, Presence, RosterEntry};
+use homing_types::fleet::{Invitation, Ledger, Membership, Notice, NoticeId};
 
 /// Returns whether a roster says who runs. Only the node that all members link to knows that: a
 /// relay, or else the administrator.

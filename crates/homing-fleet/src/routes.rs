@@ -4,12 +4,12 @@ use std::collections::BTreeMap;
 
 use homing_api::ApiError;
 use homing_api::documents::Status;
-use homing_base::fleet::{FleetId, Token};
-use homing_base::{Name, RelayRef, Wall};
 use homing_core::io::TokenRelays;
 use homing_home::config::{Settings, peer_hint};
 use homing_home::home::Home;
-use homing_system::text_file;
+use homing_os::text_file;
+use homing_types::fleet::{FleetId, Token};
+use homing_types::{Name, RelayRef, Wall};
 use parking_lot::Mutex;
 use serde::{Deserialize, Serialize};
 

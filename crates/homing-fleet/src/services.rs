@@ -6,8 +6,8 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use homing_api::fleet_services::{FleetService, ServiceReplica};
-use homing_base::{Name, NodeId, Service};
 use homing_core::io::{ReplicaHealth, RosterEntry};
+use homing_types::{Name, NodeId, Service};
 
 const READY: &str = "ready";
 

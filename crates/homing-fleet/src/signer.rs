@@ -1,7 +1,7 @@
 //! Signs and merges notices, and compacts the ledger whenever it needs the room.
 
-use homing_base::fleet::{Body, FleetError, Invitation, Ledger, Notice};
-use homing_base::{IdentityKey, Wall};
+use homing_types::fleet::{Body, FleetError, Invitation, Ledger, Notice};
+use homing_types::{IdentityKey, Wall};
 
 use crate::clock;
 
@@ -99,9 +99,9 @@ impl<'a> Signer<'a> {
 
 #[cfg(test)]
 mod tests {
-    use homing_base::NodeId;
-    use homing_base::fleet::FleetId;
-    use homing_base::fleet::limits::REMOVAL_MEMBERS_MAX;
+    use homing_types::NodeId;
+    use homing_types::fleet::FleetId;
+    use homing_types::fleet::limits::REMOVAL_MEMBERS_MAX;
 
     use super::*;
 

@@ -6,8 +6,6 @@ use std::path::{Path, PathBuf};
 
 use homing_api::documents::parse_offer;
 use homing_api::{ApiError, Code, HOMING};
-use homing_base::fleet::{FleetId, Notice, Token};
-use homing_base::{IdentityKey, Now, PublicKey, RelayRef, Scope, Service};
 use homing_control::agent::{AgentHandle, Reply};
 use homing_control::problem;
 use homing_core::fleets::{Fleets, is_provisional};
@@ -16,7 +14,9 @@ use homing_core::{Answer, Command};
 use homing_home::config::{Settings, peer_hint};
 use homing_home::home::Home;
 use homing_home::machine;
-use homing_system::{boxed, pasted, spelling, text_file};
+use homing_os::{boxed, pasted, spelling, text_file};
+use homing_types::fleet::{FleetId, Notice, Token};
+use homing_types::{IdentityKey, Now, PublicKey, RelayRef, Scope, Service};
 use tracing::{info, warn};
 use zeroize::Zeroizing;
 
@@ -121,7 +121,7 @@ fn variable() -> Option<(&'static str, String)> {
 pub fn environment_file() -> Option<PathBuf> {
     match variable() {
         Some((_, value)) => token_file(&value).map(Path::to_owned),
-        None => homing_system::systemd::credential("join"),
+        None => homing_os::systemd::credential("join"),
     }
 }
 
@@ -223,7 +223,7 @@ pub fn is_superseded(home: &Home, token: &Token) -> bool {
 /// superseded, or it has expired since the agent joined with it.
 #[must_use]
 pub fn is_spent(home: &Home, token: &Token) -> bool {
-    let has_expired = token.invitation().expires <= homing_system::clock::wall();
+    let has_expired = token.invitation().expires <= homing_os::clock::wall();
     routes::stored(home, token).is_some_and(|route| {
         route.is_newer_than(token) || (has_expired && route.may_share_invitation(token))
     })

@@ -10,12 +10,12 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use homing_api::ApiError;
-use homing_base::Mono;
-use homing_base::fleet::{FleetId, Token};
 use homing_control::agent::AgentHandle;
 use homing_home::health::Health;
 use homing_home::home::Home;
-use homing_system::{clock, task, text_file};
+use homing_os::{clock, task, text_file};
+use homing_types::Mono;
+use homing_types::fleet::{FleetId, Token};
 use serde::{Deserialize, Serialize};
 use tokio::sync::watch;
 use tracing::{info, warn};

@@ -6,9 +6,9 @@ use homing_api::documents::RevokeInvitation;
 use homing_api::fleet_relays::AddFleetRelay;
 use homing_api::fleets::FleetChange;
 use homing_api::{ApiError, Code, HOMING};
-use homing_base::fleet::{Body, FleetError, Ledger, Token, confirmer_name, short_key};
-use homing_base::{Name, PublicKey, RelayRef};
-use homing_system::boxed;
+use homing_os::boxed;
+use homing_types::fleet::{Body, FleetError, Ledger, Token, confirmer_name, short_key};
+use homing_types::{Name, PublicKey, RelayRef};
 
 use crate::admin::{Admin, is_prefix};
 use crate::announcements;

@@ -5,7 +5,7 @@
 
 use data_encoding::BASE64URL_NOPAD;
 use homing_api::{ApiError, Code};
-use homing_base::fleet::{Ledger, Notice};
+use homing_types::fleet::{Ledger, Notice};
 
 const PREFIX: &str = "homingupdate1";
 /// The size limit, which lets an update fit into one API request.

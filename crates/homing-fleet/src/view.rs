@@ -2,12 +2,12 @@
 
 use homing_api::documents::{FleetMember, FleetMembers};
 use homing_api::{ApiError, Schema, Stamp, fleets as api};
-use homing_base::fleet::{FleetError, FleetId, Invitation, Ledger};
-use homing_base::{Address, NodeId, Record};
 use homing_control::agent::AgentHandle;
 use homing_control::memberships::{in_force, membership};
 use homing_core::fleets::is_provisional;
 use homing_core::io::{FleetView, RosterEntry};
+use homing_types::fleet::{FleetError, FleetId, Invitation, Ledger};
+use homing_types::{Address, NodeId, Record};
 
 use crate::keyring::Keyring;
 use crate::{roster, update};

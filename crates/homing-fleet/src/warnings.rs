@@ -7,9 +7,9 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 use homing_api::{HOMING, words};
-use homing_base::fleet::{FleetError, Membership, short_key};
-use homing_base::{Name, PublicKey, Wall};
 use homing_core::io::{Ending, FleetView};
+use homing_types::fleet::{FleetError, Membership, short_key};
+use homing_types::{Name, PublicKey, Wall};
 
 use crate::view;
 
@@ -247,7 +247,7 @@ impl Reminders {
 
 #[cfg(test)]
 mod tests {
-    use homing_base::IdentityKey;
+    use homing_types::IdentityKey;
 
     use super::*;
 

@@ -1,10 +1,10 @@
 //! A peer's response, with what the gateway knows of who gave it.
 
 use bytes::Bytes;
-use homing_base::{InstanceId, NodeId};
 use homing_mcp::observe::Framing;
 use homing_mcp::observe::shared::{Reading, SharedObserver};
 use homing_retry::Fate;
+use homing_types::{InstanceId, NodeId};
 use hyper::header::HeaderValue;
 use hyper::{Method, Response, StatusCode};
 

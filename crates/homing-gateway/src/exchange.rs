@@ -5,10 +5,10 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use homing_api::{ApiError, Code};
-use homing_base::NodeId;
 use homing_mcp::observe::Framing;
 use homing_mcp::observe::shared::{Reading, Readings};
 use homing_retry::{Call, CallLimit, Fate, Loss, Recipient, Verdict};
+use homing_types::NodeId;
 use hyper::body::{Body, Incoming};
 use hyper::header::{CONTENT_LENGTH, EXPECT, HeaderValue, TRANSFER_ENCODING, UPGRADE};
 use hyper::http::request::Parts;

@@ -5,9 +5,9 @@ use std::sync::Arc;
 
 use async_trait::async_trait;
 use homing_api::{ApiError, Code, HOMING};
-use homing_base::with_causes;
 use homing_http::dial::{self, Dial};
 use homing_http::{Authorities, Connection, Outbound, Proxy, Scheme, Stream};
+use homing_types::with_causes;
 use hyper::body::Incoming;
 use hyper::header::PROXY_AUTHORIZATION;
 use hyper::http::uri::Authority;

@@ -1,8 +1,8 @@
 //! Finds out how far a request to a peer has come, when the peer's program has not answered it.
 
 use homing_api::{ApiError, Code, HOMING};
-use homing_base::with_causes;
 use homing_retry::Fate;
+use homing_types::with_causes;
 use hyper::{Method, Response, StatusCode};
 
 use crate::connection::{Unanswered, find};

@@ -48,7 +48,7 @@ impl Gateway {
         let (near, far) = tokio::io::duplex(BUFFER_BYTES);
         let mut gateway = Self { tunnel: Some(target), ..self.clone() };
         gateway.upstream.moves_sessions = false;
-        homing_system::task::spawn(serve::http1(Arc::new(gateway), far));
+        homing_os::task::spawn(serve::http1(Arc::new(gateway), far));
         near
     }
 }

@@ -10,7 +10,7 @@ use std::time::Duration;
 
 use homing_api::ApiError;
 use homing_http::server::Acceptor;
-use homing_system::upload::{UPLOAD_BYTES_MIN, UploadWatch};
+use homing_os::upload::{UPLOAD_BYTES_MIN, UploadWatch};
 use hyper::Request;
 use hyper::body::{Body, Incoming};
 use hyper::service::service_fn;

@@ -8,9 +8,9 @@ use std::ops::Range;
 use std::pin::Pin;
 use std::task::{Context, Poll, ready};
 
-use homing_system::boxed;
-use homing_system::linger::{self, Linger};
-use homing_system::upload::UploadWatch;
+use homing_os::boxed;
+use homing_os::linger::{self, Linger};
+use homing_os::upload::UploadWatch;
 use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
 use tracing::debug;
 

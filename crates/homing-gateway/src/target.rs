@@ -17,8 +17,8 @@ use std::fmt;
 use std::str::FromStr;
 
 use homing_api::{ApiError, Code, HOMING};
-use homing_base::fleet::{MemberName, TagRef};
-use homing_base::{Address, Name, NodeId, Service};
+use homing_types::fleet::{MemberName, TagRef};
+use homing_types::{Address, Name, NodeId, Service};
 
 /// The DNS zone of agent host names.
 pub const ZONE: &str = "agent.internal";
@@ -59,7 +59,7 @@ impl FromStr for Peer {
     type Err = ApiError;
 
     fn from_str(text: &str) -> Result<Self, ApiError> {
-        if let Some(tag) = homing_system::spelling::tag_ref(text)? {
+        if let Some(tag) = homing_os::spelling::tag_ref(text)? {
             return Ok(Peer::Tag(tag));
         }
         let bare = text.strip_circumfix('[', ']').unwrap_or(text);
@@ -75,7 +75,7 @@ impl FromStr for Peer {
         bare.to_ascii_lowercase()
             .parse()
             .map(Peer::Name)
-            .map_err(|why| homing_system::spelling::invalid_peer(text, format!("{why}")))
+            .map_err(|why| homing_os::spelling::invalid_peer(text, format!("{why}")))
     }
 }
 

@@ -8,7 +8,7 @@ mod tie;
 use async_trait::async_trait;
 use homing_api::{ApiError, Code, HOMING};
 use homing_http::Scheme;
-use homing_system::linger;
+use homing_os::linger;
 use hyper::upgrade::Upgraded;
 use hyper_util::rt::TokioIo;
 use tokio::net::TcpStream;

@@ -4,7 +4,7 @@ use std::pin::Pin;
 use std::task::{Context, Poll, ready};
 
 use bytes::Bytes;
-use homing_system::upload::UploadWatch;
+use homing_os::upload::UploadWatch;
 use hyper::body::{Body, Frame, Incoming, SizeHint};
 
 use crate::replay::BoxError;

@@ -6,8 +6,8 @@
 use std::sync::Arc;
 
 use homing_api::ApiError;
-use homing_base::NodeId;
 use homing_retry::Fate;
+use homing_types::NodeId;
 use hyper::body::Incoming;
 use hyper::{Request, Response};
 use tracing::debug;

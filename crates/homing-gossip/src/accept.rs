@@ -1,6 +1,6 @@
 //! Admits records to the table after checking novelty, rate limits, signature and lifetime.
 
-use homing_base::{NodeId, Now, Seq};
+use homing_types::{NodeId, Now, Seq};
 
 use super::limits::{FORGED_MAX, MUTE, OFFENDERS_MAX, PASSING_MAX};
 use super::message::RecordInTransit;

@@ -10,8 +10,8 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
-use homing_base::Mono;
-use homing_base::backoff::Backoff;
+use homing_types::Mono;
+use homing_types::backoff::Backoff;
 
 use super::limits::{HAVE_QUEUE_MAX, ITEMS_MAX};
 

@@ -1,6 +1,6 @@
 //! Inputs and outputs of the gossip state machine.
 
-use homing_base::NodeId;
+use homing_types::NodeId;
 
 use super::message::Message;
 use super::value::Value;

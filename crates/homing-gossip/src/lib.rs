@@ -30,13 +30,13 @@ mod tests;
 use std::collections::{BTreeMap, VecDeque};
 use std::time::Duration;
 
-use homing_base::rate::Bucket;
-use homing_base::{Mono, NodeId, Now, Wall};
+use homing_types::rate::Bucket;
+use homing_types::{Mono, NodeId, Now, Wall};
 use rand_chacha::ChaCha8Rng;
 use rand_core::{Rng, SeedableRng};
 
 pub use config::{Capacity, Config, GossipSettings};
-pub use homing_base::InvalidValue;
+pub use homing_types::InvalidValue;
 pub use io::{GossipInput, GossipOutput, Stats};
 pub use message::{Item, Message, Range, RangeBody, Ranges, RecordInTransit};
 pub use table::{Entry, Table};

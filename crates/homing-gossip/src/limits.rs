@@ -2,9 +2,11 @@
 
 use std::time::Duration;
 
-use homing_base::rate::Rate;
+use homing_types::rate::Rate;
 
-use homing_base::limits::{CERTIFIED_RECORD_BYTES_MAX, MESSAGE_BYTES_MAX, RECORDS_PER_MESSAGE_MAX};
+use homing_types::limits::{
+    CERTIFIED_RECORD_BYTES_MAX, MESSAGE_BYTES_MAX, RECORDS_PER_MESSAGE_MAX,
+};
 
 /// Entries in a private node's table.
 pub const ENTRIES_PRIVATE_MAX: usize = 2_048;

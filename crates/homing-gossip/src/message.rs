@@ -9,7 +9,7 @@
 //! Ranges  {salt, cut, depth, range…}   one step of a reconciliation          → Ranges, Have, Pull
 //! ```
 
-use homing_base::{NodeId, Seq, Wall, sign1};
+use homing_types::{NodeId, Seq, Wall, sign1};
 
 use super::value::{Value, is_generation, prefix};
 

@@ -3,9 +3,9 @@
 use std::collections::VecDeque;
 use std::time::Duration;
 
-use homing_base::Mono;
-use homing_base::backoff::Backoff;
-use homing_base::rate::Bucket;
+use homing_types::Mono;
+use homing_types::backoff::Backoff;
+use homing_types::rate::Bucket;
 
 use super::announcements::{Announcement, Announcements};
 use super::limits::{

@@ -1,8 +1,8 @@
 //! Fetches announced records from one peer at a time, limited by a window and by the signature
 //! budget. After a timeout, the next source is tried.
 
-use homing_base::limits::RECORDS_PER_MESSAGE_MAX;
-use homing_base::{Mono, NodeId, Now, Rank, Seq};
+use homing_types::limits::RECORDS_PER_MESSAGE_MAX;
+use homing_types::{Mono, NodeId, Now, Rank, Seq};
 
 use super::Gossip;
 use super::accept::Reception;

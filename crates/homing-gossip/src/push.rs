@@ -5,8 +5,8 @@
 //! cut a cycle at different points and the tree would never settle. An unacknowledged record is
 //! resent once and then announced with backoff, so a loss costs half a second instead of a round.
 
-use homing_base::limits::RECORDS_PER_MESSAGE_MAX;
-use homing_base::{Mono, NodeId, Now};
+use homing_types::limits::RECORDS_PER_MESSAGE_MAX;
+use homing_types::{Mono, NodeId, Now};
 use rand_core::Rng;
 
 use super::Gossip;

@@ -11,9 +11,9 @@
 //! the intersection of their horizons. A message that assumed another scope is answered with a new
 //! sum over the correct one.
 
-use homing_base::backoff::Backoff;
-use homing_base::limits::CLOCK_SKEW_MAX;
-use homing_base::{NodeId, Now, Wall};
+use homing_types::backoff::Backoff;
+use homing_types::limits::CLOCK_SKEW_MAX;
+use homing_types::{NodeId, Now, Wall};
 use rand_core::Rng;
 
 use super::Gossip;

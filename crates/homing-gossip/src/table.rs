@@ -13,7 +13,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
-use homing_base::{Address, Mono, Name, NodeId, Now, Rank, Seq, Wall};
+use homing_types::{Address, Mono, Name, NodeId, Now, Rank, Seq, Wall};
 
 use super::config::Capacity;
 use super::limits::{AGED_LIFE_MIN, DEPTH_MAX, FLOORS_MAX, LIFE_MIN, WIDEN_DIVISOR};

@@ -1,12 +1,12 @@
-//! The values that gossip carries: [`homing_base::Record`] in a daemon, or a cheaper type in the
+//! The values that gossip carries: [`homing_types::Record`] in a daemon, or a cheaper type in the
 //! simulator. [`Value::verify`] is the only way to turn bytes into a value.
 
 use std::cmp::Ordering;
 use std::fmt;
 use std::sync::Arc;
 
-use homing_base::limits::CERTIFIED_RECORD_BYTES_MAX;
-use homing_base::{
+use homing_types::limits::CERTIFIED_RECORD_BYTES_MAX;
+use homing_types::{
     Generation, InvalidValue, Name, NodeId, Now, Rank, Record, RecordError, Seq, UnverifiedRecord,
     Wall,
 };

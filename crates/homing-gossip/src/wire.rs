@@ -11,9 +11,11 @@
 
 use std::sync::Arc;
 
-use homing_base::cbor::{self, CborError};
-use homing_base::limits::{CERTIFIED_RECORD_BYTES_MAX, MESSAGE_BYTES_MAX, RECORDS_PER_MESSAGE_MAX};
-use homing_base::{Seq, Wall};
+use homing_types::cbor::{self, CborError};
+use homing_types::limits::{
+    CERTIFIED_RECORD_BYTES_MAX, MESSAGE_BYTES_MAX, RECORDS_PER_MESSAGE_MAX,
+};
+use homing_types::{Seq, Wall};
 use minicbor::decode::{Decoder, Error as DecodeError};
 use minicbor::encode::{Encoder, Error as EncodeError, Write};
 use minicbor::{Decode, Encode};

@@ -16,7 +16,7 @@ use std::fmt;
 use std::path::Path;
 
 use data_encoding::HEXLOWER;
-use homing_base::{IdentityKey, identity};
+use homing_types::{IdentityKey, identity};
 use percent_encoding::{AsciiSet, NON_ALPHANUMERIC, percent_decode_str, percent_encode};
 use serde_json::{Map, Value, json};
 use sha2::{Digest, Sha256};

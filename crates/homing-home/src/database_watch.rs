@@ -8,7 +8,7 @@ use std::path::PathBuf;
 use std::sync::Arc;
 use std::time::{Duration, SystemTime};
 
-use homing_system::{boxed, clock};
+use homing_os::{boxed, clock};
 use parking_lot::Mutex;
 use tokio::sync::Notify;
 

@@ -9,7 +9,7 @@ use nix::errno::Errno;
 use nix::sys::resource::{Resource, getrlimit};
 use parking_lot::{Mutex, MutexGuard};
 
-use homing_system::{boxed, clock};
+use homing_os::{boxed, clock};
 
 use crate::health::Health;
 

@@ -8,12 +8,12 @@ use std::time::Duration;
 
 use homing_api::agent::{HealthItem, Severity};
 use homing_api::{HOMING, Stamp};
-use homing_base::{Mono, Now, Wall};
 use homing_core::Agent;
 use homing_core::io::{Event, MessageEvent};
 use homing_core::view::DhtView;
-use homing_system::clock;
-use homing_system::disk::Disk;
+use homing_os::clock;
+use homing_os::disk::Disk;
+use homing_types::{Mono, Now, Wall};
 use parking_lot::Mutex;
 
 /// The definition of a health condition.
@@ -345,7 +345,7 @@ items! {
 }
 
 /// After this time, both of two conflicting records have expired.
-const EQUIVOCATION_SHOWN: Duration = homing_base::limits::RECORD_LIFETIME_MAX;
+const EQUIVOCATION_SHOWN: Duration = homing_types::limits::RECORD_LIFETIME_MAX;
 /// How long a failed message is reported.
 const FAILURE_SHOWN: Duration = Duration::from_secs(3_600);
 

@@ -43,7 +43,7 @@ use std::io::{self, Read, Seek, Write};
 use std::os::unix::fs::{DirBuilderExt, MetadataExt, OpenOptionsExt, PermissionsExt};
 use std::path::{Path, PathBuf};
 
-use homing_system::own_file::OwnFile;
+use homing_os::own_file::OwnFile;
 use nix::fcntl::{Flock, FlockArg};
 
 /// The size of `sun_path`, minus the terminating NUL.

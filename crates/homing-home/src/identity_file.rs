@@ -1,4 +1,4 @@
-//! Creates and reads key files, in the formats of [`homing_base::identity`] and
+//! Creates and reads key files, in the formats of [`homing_types::identity`] and
 //! [`crate::key_format`].
 //!
 //! A new key is written to a temporary file (mode 0600), synced, and hard-linked to its final name.
@@ -12,9 +12,9 @@ use std::io::{self, Read, Write};
 use std::os::unix::fs::{MetadataExt, OpenOptionsExt};
 use std::path::{Path, PathBuf};
 
-use homing_base::IdentityKey;
-use homing_base::identity::{self, IDENTITY_FILE_BYTES_MAX, IdentityError};
-use homing_base::text::{self, EncodingError};
+use homing_types::IdentityKey;
+use homing_types::identity::{self, IDENTITY_FILE_BYTES_MAX, IdentityError};
+use homing_types::text::{self, EncodingError};
 use nix::sys::statvfs::{FsFlags, statvfs};
 use zeroize::Zeroizing;
 
@@ -23,7 +23,7 @@ use crate::health::Health;
 use crate::key_format::{self, KeyFormatError};
 use crate::pasted;
 
-pub use homing_system::random::random_seed;
+pub use homing_os::random::random_seed;
 
 /// The group and world permission bits.
 const FOREIGN_BITS: u32 = 0o077;
@@ -110,7 +110,7 @@ pub fn load(path: &Path) -> Result<IdentityKey, IdentityFileError> {
 /// # Errors
 /// See [`IdentityFileError`].
 pub fn load_for_import(path: &Path) -> Result<IdentityKey, IdentityFileError> {
-    match homing_system::text_file::open(path) {
+    match homing_os::text_file::open(path) {
         Ok(file) => read_key(path, file),
         Err(e) if e.kind() == io::ErrorKind::NotFound => {
             Err(IdentityFileError::Missing { path: path.into() })

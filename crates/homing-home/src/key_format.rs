@@ -2,7 +2,7 @@
 
 use ed25519_dalek::SigningKey;
 use ed25519_dalek::pkcs8::{self, DecodePrivateKey, spki};
-use homing_base::{IdentityKey, text};
+use homing_types::{IdentityKey, text};
 use zeroize::Zeroizing;
 
 /// The tag that starts a DER structure (X.690 §8.9).

@@ -1,6 +1,6 @@
 //! What the machine calls itself.
 
-use homing_base::Name;
+use homing_types::Name;
 
 /// Returns the machine's host name, as the system has it.
 #[must_use]

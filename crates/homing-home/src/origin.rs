@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 use std::os::unix::fs::MetadataExt;
 use std::time::UNIX_EPOCH;
 
-use homing_base::Wall;
+use homing_types::Wall;
 use serde_json::{Value, json};
 
 use crate::home::Home;
@@ -44,7 +44,7 @@ impl Origin {
         };
         let note = json!({"file": file, "since_ms": origin.since.0, "first": is_key_new});
         // A daemon must start on a full disk. Its next start tries again.
-        if homing_system::disk::replace_file(&path, note.to_string().as_bytes()).is_ok() {
+        if homing_os::disk::replace_file(&path, note.to_string().as_bytes()).is_ok() {
             marks.renew();
         }
         origin
@@ -76,7 +76,7 @@ impl<'a> Marks<'a> {
     fn renew(&self) {
         let path = |number: u64| self.home.dir().join(format!("{}{number}", Self::PREFIX));
         let Some(last) = self.numbers.last() else {
-            let _ = homing_system::disk::replace_file(&path(0), b"");
+            let _ = homing_os::disk::replace_file(&path(0), b"");
             return;
         };
         for number in &self.numbers {

@@ -3,7 +3,7 @@
 //! Only the packaging is repaired. Every format checks its own contents afterwards.
 
 use data_encoding::BASE64;
-use homing_base::text;
+use homing_types::text;
 use serde_json::Value;
 use zeroize::Zeroizing;
 

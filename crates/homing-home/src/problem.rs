@@ -2,8 +2,8 @@
 
 use homing_api::hint::shell_path;
 use homing_api::{ApiError, Code, HOMING};
-use homing_base::with_causes;
-use homing_system::text_file::SAVE_AS_UTF_8;
+use homing_os::text_file::SAVE_AS_UTF_8;
+use homing_types::with_causes;
 
 use crate::backup::BackupError;
 use crate::config::{ConfigError, Origin};

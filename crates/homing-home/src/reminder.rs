@@ -50,7 +50,7 @@ pub fn record(home: &Home, files: &Files) -> io::Result<bool> {
     if fs::read_to_string(home.backup_mark()).is_ok_and(|old| old == text) {
         return Ok(false);
     }
-    homing_system::disk::replace_file(&home.backup_mark(), text.as_bytes()).map(|()| true)
+    homing_os::disk::replace_file(&home.backup_mark(), text.as_bytes()).map(|()| true)
 }
 
 /// Makes a backup due, because the last one lacks the address of a fleet's relay.
@@ -59,7 +59,7 @@ pub fn note_new_relay(home: &Home, fleet: &str) {
     let line = format!("{NEW_RELAY}{fleet}\n");
     // Without a mark the fleet's key is due anyway, and a reminder must not fail the change.
     if !mark.is_empty() && !mark.contains(&line) {
-        let _ = homing_system::disk::replace_file(&home.backup_mark(), (mark + &line).as_bytes());
+        let _ = homing_os::disk::replace_file(&home.backup_mark(), (mark + &line).as_bytes());
     }
 }
 

@@ -7,9 +7,9 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use homing_api::calls::{Call, CallKind, CallOutcome, Direction};
-use homing_base::Service;
-use homing_calls::Observer;
+use homing_call_log::Observer;
 use homing_http::metrics::Text;
+use homing_types::Service;
 use parking_lot::Mutex;
 
 const REAL_NAMES_MAX: usize = 128;
@@ -168,7 +168,7 @@ impl Series {
 #[cfg(test)]
 mod tests {
     use homing_api::Stamp;
-    use homing_base::Wall;
+    use homing_types::Wall;
 
     use super::*;
 

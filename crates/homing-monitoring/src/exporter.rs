@@ -8,14 +8,14 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
 use homing_api::calls::Call;
-use homing_base::attestation::printable;
-use homing_base::with_causes;
-use homing_calls::Observer;
+use homing_call_log::Observer;
 use homing_home::config::otlp::OtlpConfig;
 use homing_home::health::Health;
 use homing_http::Outbound;
 use homing_http::client::read_body;
-use homing_system::task;
+use homing_os::task;
+use homing_types::attestation::printable;
+use homing_types::with_causes;
 use hyper::StatusCode;
 use hyper::header::{CONTENT_TYPE, RETRY_AFTER};
 use parking_lot::Mutex;
@@ -206,8 +206,8 @@ mod tests {
     use axum::routing::post;
     use homing_api::Stamp;
     use homing_api::calls::{CallKind, Direction};
-    use homing_base::Wall;
     use homing_testing::until_async;
+    use homing_types::Wall;
 
     use super::*;
 

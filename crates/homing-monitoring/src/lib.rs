@@ -14,11 +14,11 @@ mod spans;
 
 use std::sync::Arc;
 
-use homing_base::Name;
 use homing_home::config::otlp::OtlpConfig;
 use homing_http::metrics::Text;
+use homing_os::boxed;
 use homing_streams::dialer::Dialer;
-use homing_system::boxed;
+use homing_types::Name;
 
 use counts::CallCounts;
 use exporter::Exporter;

@@ -5,8 +5,8 @@
 //! begin with `homing.`.
 
 use homing_api::calls::{Call, CallKind, CallOutcome, CallRoute, Direction};
-use homing_base::{Name, NodeId};
 use homing_mcp::methods::Method;
+use homing_types::{Name, NodeId};
 use serde_json::{Value, json};
 
 use crate::VERSION;
@@ -147,7 +147,7 @@ fn strings(pairs: &[(&str, Option<&str>)]) -> Vec<Value> {
 #[cfg(test)]
 mod tests {
     use homing_api::Stamp;
-    use homing_base::Wall;
+    use homing_types::Wall;
 
     use super::*;
 

@@ -16,8 +16,8 @@ use homing_home::home::Home;
 use homing_home::origin::Origin;
 use homing_home::store::Store;
 use homing_http::Outbound;
+use homing_os::clock::Clock;
 use homing_relay::role::RelayRole;
-use homing_system::clock::Clock;
 use homing_transport::Proxy;
 use tokio::sync::Notify;
 

@@ -8,9 +8,9 @@ use homing_core::Agent;
 use homing_core::view::Usage;
 use homing_home::descriptors;
 use homing_home::health::Health;
+use homing_os::clock;
 use homing_relay::CLIENTS_MAX;
 use homing_relay::role::RelayRole;
-use homing_system::clock;
 
 const CHECK_PERIOD: Duration = Duration::from_secs(10);
 

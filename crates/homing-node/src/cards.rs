@@ -19,17 +19,17 @@ use data_encoding::HEXLOWER;
 use homing_api::agent::Done;
 use homing_api::cards::{CARD_BYTES_MAX, PublishCardRequest, PublishedCard};
 use homing_api::{ApiError, Code, HOMING, Schema};
-use homing_base::record::CardRef;
-use homing_base::{IdentityKey, Service};
 use homing_control::agent::AgentHandle;
 use homing_core::Command;
 use homing_discovery::registry;
+use homing_expose::exposure::Exposures;
+use homing_expose::readiness;
 use homing_monitoring::call_map::{self, OwnSummary};
-use homing_proxy::exposure::Exposures;
-use homing_proxy::readiness;
+use homing_os::{disk, task};
 use homing_streams::streams::{Stream, Streams};
 use homing_streams::{failed_calls, reports};
-use homing_system::{disk, task};
+use homing_types::record::CardRef;
+use homing_types::{IdentityKey, Service};
 use http_body_util::Full;
 use hyper::body::{Bytes, Incoming};
 use hyper::header::{ALLOW, CACHE_CONTROL, CONTENT_TYPE, ETAG, IF_NONE_MATCH};
@@ -228,7 +228,7 @@ async fn serve(sources: (Cards, Arc<Streams>, OwnSummary), stream: Stream) {
                 let list = readiness::tried_list(agent, &streams, exposures, peer, &wanted).await;
                 return Ok(reports::response(list));
             }
-            let asked = request.uri().path().strip_prefix(homing_tools::PROTOCOLS_PATH);
+            let asked = request.uri().path().strip_prefix(homing_mcp_client::PROTOCOLS_PATH);
             if let Some(Ok(wanted)) = asked.map(str::parse) {
                 let protocols = cards.exposures.protocols_for(peer, &wanted).await;
                 return Ok(reports::response(Some(protocols)));

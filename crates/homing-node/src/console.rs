@@ -5,13 +5,13 @@ use std::path::PathBuf;
 use std::sync::Arc;
 
 use homing_api::Client;
-use homing_base::Service;
 use homing_console::Role;
 use homing_home::config::keys::Key;
+use homing_os::shares::Shares;
+use homing_os::task;
 use homing_streams::dialer::Dialer;
 use homing_streams::streams::Stream;
-use homing_system::shares::Shares;
-use homing_system::task;
+use homing_types::Service;
 use tokio::sync::{Semaphore, mpsc};
 
 pub(crate) use homing_console::Console;

@@ -6,8 +6,8 @@ use std::time::Duration;
 
 use homing_api::agent::Info;
 use homing_api::{ApiError, Code};
-use homing_system::own_file::OwnFile;
-use homing_system::systemd;
+use homing_os::own_file::OwnFile;
+use homing_os::systemd;
 use nix::sys::resource::{Resource, getrlimit, setrlimit};
 use tokio::signal::unix::{Signal, SignalKind, signal};
 use tracing::info;

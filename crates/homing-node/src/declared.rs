@@ -5,14 +5,14 @@
 use std::path::Path;
 
 use homing_api::cards::CARD_BYTES_MAX;
-use homing_base::{IdentityKey, Service, with_causes};
+use homing_audit::attestation_file;
 use homing_discovery::registry;
+use homing_expose::exposure::StartServices;
 use homing_home::config::declaration::{CARD, EXPOSE, reason};
 use homing_home::config::{ConfigError, Layers, OfferSettings};
 use homing_home::home::Home;
-use homing_proof::attestation_file;
-use homing_proxy::exposure::StartServices;
-use homing_system::{jsonc, text_file};
+use homing_os::{jsonc, text_file};
+use homing_types::{IdentityKey, Service, with_causes};
 
 /// What the settings declare.
 #[derive(Debug)]

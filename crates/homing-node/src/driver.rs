@@ -16,7 +16,10 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
-use homing_base::{Mono, Record};
+use homing_audit::attestation::Verifier;
+use homing_audit::audit::AuditLog;
+use homing_audit::audit::history::exchange::Exchange;
+use homing_content::message_state::MessageState;
 use homing_control::agent::{Reply, Request};
 use homing_control::decisions::{Decisions, Question};
 use homing_control::events::Events;
@@ -31,16 +34,13 @@ use homing_core::{Agent, Answer, Command, Failure, Input, Message, Output, Write
 use homing_home::health::Health;
 use homing_home::store::{Store, StoreError, remedy};
 use homing_monitoring::Monitoring;
-use homing_proof::attestation::Verifier;
-use homing_proof::audit::AuditLog;
-use homing_proof::audit::history::exchange::Exchange;
+use homing_os::clock::Clock;
+use homing_os::opaque::Opaque;
 use homing_relay::role::RelayRole;
 use homing_streams::drain::Drain;
 use homing_streams::streams::Streams;
-use homing_system::clock::Clock;
-use homing_system::opaque::Opaque;
-use homing_transfer::message_state::MessageState;
 use homing_transport::{Transport, TransportEvent, Via};
+use homing_types::{Mono, Record};
 use tokio::sync::{broadcast, mpsc, oneshot, watch};
 use tracing::{debug, error, info, warn};
 
@@ -99,7 +99,7 @@ pub(crate) struct Driver {
     watches: Watches,
     /// Broadcasts the records received through gossip.
     gossiped: broadcast::Sender<Record>,
-    registry_messages: broadcast::Sender<(homing_base::NodeId, Vec<u8>)>,
+    registry_messages: broadcast::Sender<(homing_types::NodeId, Vec<u8>)>,
     fleet_activity: watch::Sender<()>,
     replicas_changed: watch::Sender<()>,
 }
@@ -167,7 +167,10 @@ impl Driver {
     ) -> Result<(), StoreError> {
         let ended = self.turn(&mut requests, &mut wire).await;
         if let Err(failure) = &ended {
-            error!(error = homing_base::with_causes(failure), "the database is unusable; stopping");
+            error!(
+                error = homing_types::with_causes(failure),
+                "the database is unusable; stopping"
+            );
             self.health.raise("store_failed", failure.to_string());
         }
         self.decisions.clear();

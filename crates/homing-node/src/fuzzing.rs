@@ -2,14 +2,14 @@
 
 use homing_api::Stamp;
 use homing_api::calls::{Call, CallKind, Direction};
-use homing_base::Wall;
 use homing_relay::validity::not_after;
 use homing_streams::calls::continue_trace;
 use homing_streams::http1::{Head, Next, Parts, Reader};
+use homing_types::Wall;
 
 pub use homing_discovery::lan::fuzz_packet;
+pub use homing_expose::exposure::tools::fuzzing::{has_method_field, is_other_data, judge, sift};
 pub use homing_home::outgoing::Secrets;
-pub use homing_proxy::exposure::tools::fuzzing::{has_method_field, is_other_data, judge, sift};
 pub use homing_transport::lanes::fuzzing::read_lane;
 pub use homing_transport::{blank_stale_acks, read_detour_frame, read_relay_frame};
 

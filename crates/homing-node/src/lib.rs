@@ -25,7 +25,7 @@ mod supervisor;
 mod wiring;
 
 pub use builder::{Builder, StartError};
-pub use homing_proxy::exposure::HeldExposure;
+pub use homing_expose::exposure::HeldExposure;
 pub use homing_streams::streams::{Listener, Stream};
 pub use node::Node;
 

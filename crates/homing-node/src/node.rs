@@ -10,31 +10,31 @@ use std::time::Duration;
 
 use homing_api::ApiError;
 use homing_api::streams::Protocol;
-use homing_base::{Address, NodeId, PublicKey, Service, Wall};
+use homing_audit::anchoring::AnchorWatch;
+use homing_audit::attestation::Attester;
+use homing_audit::audit::history::History;
+use homing_content::content::Content;
+use homing_content::message_state::MessageState;
 use homing_control::agent::AgentHandle;
 use homing_control::events::Events;
 use homing_core::{Agent, Answer, Command};
 use homing_discovery::registry::RegistryRole;
+use homing_expose::exposure::Exposures;
+use homing_expose::gateway::GatewayRole;
+use homing_expose::tun::Interface;
+use homing_expose::tunnels::Tunnels;
 use homing_fleet::startup::Join;
 use homing_home::config::{Setting, Settings};
 use homing_home::health::Health;
 use homing_home::home::Home;
 use homing_home::store::StoreCounts;
-use homing_proof::anchoring::AnchorWatch;
-use homing_proof::attestation::Attester;
-use homing_proof::audit::history::History;
-use homing_proxy::exposure::Exposures;
-use homing_proxy::gateway::GatewayRole;
-use homing_proxy::tun::Interface;
-use homing_proxy::tunnels::Tunnels;
+use homing_os::clock::Clock;
+use homing_os::opaque::Opaque;
 use homing_relay::role::RelayRole;
 use homing_streams::dialer::Dialer;
 use homing_streams::streams::{Listener, Stream, Streams};
-use homing_system::clock::Clock;
-use homing_system::opaque::Opaque;
-use homing_transfer::content::Content;
-use homing_transfer::message_state::MessageState;
 use homing_transport::Transport;
+use homing_types::{Address, NodeId, PublicKey, Service, Wall};
 use tokio::sync::watch;
 
 use crate::cards::Cards;
@@ -58,13 +58,13 @@ pub(crate) struct Shared {
     pub(crate) dialer: Dialer,
     pub(crate) transport: Transport,
     pub(crate) streams: Arc<Streams>,
-    pub(crate) calls: Arc<homing_calls::CallLog>,
+    pub(crate) calls: Arc<homing_call_log::CallLog>,
     pub(crate) drain: Arc<homing_streams::drain::Drain>,
     pub(crate) events: Arc<Events>,
     /// Records received by gossip.
-    pub(crate) gossiped: tokio::sync::broadcast::Sender<homing_base::Record>,
+    pub(crate) gossiped: tokio::sync::broadcast::Sender<homing_types::Record>,
     /// Messages from other registries, with their senders.
-    pub(crate) registry_messages: tokio::sync::broadcast::Sender<(homing_base::NodeId, Vec<u8>)>,
+    pub(crate) registry_messages: tokio::sync::broadcast::Sender<(homing_types::NodeId, Vec<u8>)>,
     pub(crate) health: Arc<Health>,
     pub(crate) databases: Arc<homing_home::database_watch::DatabaseWatch>,
     /// Incoming messages and the outcomes of sent ones.
@@ -74,15 +74,15 @@ pub(crate) struct Shared {
     pub(crate) history: Arc<History>,
     /// The references for which this run has looked for lost audit entries, and whether all keepers
     /// have answered. It is `None` in the home where the key was made.
-    pub(crate) inherited: Option<tokio::sync::Mutex<BTreeMap<homing_base::ReferenceName, bool>>>,
+    pub(crate) inherited: Option<tokio::sync::Mutex<BTreeMap<homing_types::ReferenceName, bool>>>,
     pub(crate) store_counts: Arc<StoreCounts>,
     pub(crate) relay: Option<Arc<RelayRole>>,
     pub(crate) registry: Option<RegistryRole>,
     pub(crate) gateway: Option<GatewayRole>,
     pub(crate) tunnels: Tunnels,
-    pub(crate) catalogue: homing_tools::Catalogue,
-    pub(crate) tool_calls: homing_tools::Calls,
-    pub(crate) tool_clients: homing_tools::RemoteClients,
+    pub(crate) catalogue: homing_mcp_client::Catalogue,
+    pub(crate) tool_calls: homing_mcp_client::Calls,
+    pub(crate) tool_clients: homing_mcp_client::RemoteClients,
     pub(crate) console: Option<Arc<crate::console::Console>>,
     pub(crate) lan: homing_discovery::lan::Lan,
     pub(crate) pointers: Arc<homing_discovery::pointers::Pointers>,
@@ -192,7 +192,7 @@ impl Node {
     /// Subscribes to verified records from gossip; after `Lagged`, catch up with
     /// [`Node::gossip_records`].
     #[must_use]
-    pub fn records_heard(&self) -> tokio::sync::broadcast::Receiver<homing_base::Record> {
+    pub fn records_heard(&self) -> tokio::sync::broadcast::Receiver<homing_types::Record> {
         self.shared.gossiped.subscribe()
     }
 
@@ -204,7 +204,7 @@ impl Node {
         &self,
         after: Option<NodeId>,
         max: usize,
-    ) -> Result<Vec<homing_base::Record>, ApiError> {
+    ) -> Result<Vec<homing_types::Record>, ApiError> {
         self.query(move |agent| agent.gossip_records(after, max)).await
     }
 
@@ -212,7 +212,7 @@ impl Node {
     ///
     /// # Errors
     /// Fails if the record has expired, both layers are off or the agent has stopped.
-    pub async fn offer(&self, record: homing_base::Record) -> Result<bool, ApiError> {
+    pub async fn offer(&self, record: homing_types::Record) -> Result<bool, ApiError> {
         let what = record.node_id().to_string();
         let answer = self.command(&what, Command::Offer { record: Box::new(record) }).await?;
         Ok(matches!(answer, Answer::Done { changed: true }))

@@ -8,10 +8,10 @@ use std::net::{SocketAddr, TcpListener, UdpSocket};
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
-use homing_base::fleet::Token;
-use homing_base::limits::CLOCK_SKEW_MAX;
-use homing_base::{Address, Certificate, IdentityKey, Record, Wall};
+use homing_audit::{anchoring, attestation};
 use homing_discovery::registry::{self, RegistryStartError};
+use homing_expose::exposure::check_services;
+use homing_expose::tun::Interface;
 use homing_fleet::startup;
 use homing_home::config::declaration::EXPOSE;
 use homing_home::config::{
@@ -21,12 +21,12 @@ use homing_home::home::{Home, HomeError};
 use homing_home::identity_file::{self, IdentityFileError};
 use homing_home::store::{self, Store};
 use homing_http::{Outbound, Variables};
-use homing_proof::{anchoring, attestation};
-use homing_proxy::exposure::check_services;
-use homing_proxy::tun::Interface;
-use homing_system::clock::Clock;
+use homing_os::clock::Clock;
 use homing_transport::relay_book::RelayBook;
 use homing_transport::{Proxy, TransportError};
+use homing_types::fleet::Token;
+use homing_types::limits::CLOCK_SKEW_MAX;
+use homing_types::{Address, Certificate, IdentityKey, Record, Wall};
 use nix::unistd::{AccessFlags, access};
 
 use crate::declared::DeclaredCard;

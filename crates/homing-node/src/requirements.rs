@@ -5,10 +5,10 @@ use std::sync::Arc;
 
 use futures_util::future::BoxFuture;
 use homing_api::ApiError;
-use homing_base::Service;
-use homing_base::attestation::Requirement;
-use homing_proof::attestation::Attester;
-use homing_proxy::exposure::{RequirementChange, Requirements};
+use homing_audit::attestation::Attester;
+use homing_expose::exposure::{RequirementChange, Requirements};
+use homing_types::Service;
+use homing_types::attestation::Requirement;
 
 pub(crate) struct StoredRequirements(pub(crate) Arc<Attester>);
 

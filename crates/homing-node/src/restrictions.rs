@@ -1,12 +1,12 @@
 //! Tells the core which restrictions a start has, and the owner which ones it has lost.
 
 use homing_api::HOMING;
-use homing_base::Now;
 use homing_control::events::summary;
 use homing_core::Agent;
 use homing_core::restrictions::SETTINGS;
 use homing_home::config::{Layers, Origin, Setting};
 use homing_home::health::Health;
+use homing_types::Now;
 
 /// Lists the restricting settings that are given, and whether each differs from its default.
 pub(crate) fn given_settings(all: &[Setting]) -> Vec<(&'static str, bool)> {

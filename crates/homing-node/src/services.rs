@@ -1,8 +1,8 @@
 //! Starts the services of a node whose roles have been wired together.
 
+use homing_content::files::Files;
 use homing_core::Command;
-use homing_system::task;
-use homing_transfer::files::Files;
+use homing_os::task;
 
 use crate::driver::Driver;
 use crate::node::{Node, Shared};
@@ -24,7 +24,7 @@ pub(crate) fn start_services(node: &Node) {
     };
     task::spawn(files.clone().serve());
     task::spawn(files.download());
-    agent.spawn(homing_transfer::tag_messages::redirect(
+    agent.spawn(homing_content::tag_messages::redirect(
         dialer.clone(),
         shared.message_state.clone(),
     ));

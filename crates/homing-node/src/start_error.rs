@@ -4,7 +4,6 @@ use std::net::SocketAddr;
 use std::path::PathBuf;
 
 use homing_api::{ApiError, Code, HOMING};
-use homing_base::{Certificate, NodeId, Wall};
 use homing_control::problem::keys;
 use homing_discovery::registry::RegistryStartError;
 use homing_home::config::{ConfigError, GatewayConfig};
@@ -14,6 +13,7 @@ use homing_home::problem::write_problem;
 use homing_home::store::StoreError;
 use homing_relay::RelayError;
 use homing_transport::TransportError;
+use homing_types::{Certificate, NodeId, Wall};
 
 /// The reason a node failed to start.
 #[derive(Debug, thiserror::Error)]
@@ -154,7 +154,7 @@ fn no_interface(error: &StartError, name: &str, source: &std::io::Error) -> ApiE
             Code::ConfigInvalid,
             format!("use the gateway or `forward` instead: {HOMING} up --set tun.enabled=false"),
         ),
-        PermissionDenied if not_capable && homing_system::systemd::is_service() => (
+        PermissionDenied if not_capable && homing_os::systemd::is_service() => (
             Code::PermissionDenied,
             format!("give the service CAP_NET_ADMIN: sudo {HOMING} service install --tun"),
         ),

@@ -3,11 +3,11 @@
 use std::path::PathBuf;
 
 use homing_api::ApiError;
-use homing_calls::Writing;
+use homing_audit::anchoring::AnchorWatch;
+use homing_call_log::Writing;
 use homing_control::agent::{ExitStatus, Request};
 use homing_home::home::HomeLock;
 use homing_home::store;
-use homing_proof::anchoring::AnchorWatch;
 use homing_transport::TransportEvent;
 use tokio::sync::{mpsc, watch};
 

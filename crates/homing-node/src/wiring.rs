@@ -5,7 +5,13 @@ use std::path::PathBuf;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, OnceLock};
 
-use homing_base::{IdentityKey, Service};
+use homing_audit::anchoring;
+use homing_audit::attestation::Attester;
+use homing_audit::audit::AuditLog;
+use homing_audit::audit::history::History;
+use homing_audit::audit::marks::Opening;
+use homing_content::content::{self, Content};
+use homing_content::message_state::MessageState;
 use homing_control::agent::AgentHandle;
 use homing_control::events::Events;
 use homing_core::Agent;
@@ -16,6 +22,10 @@ use homing_discovery::lan::Lan;
 use homing_discovery::pointers::Pointers;
 use homing_discovery::registry::BoundRegistry;
 use homing_discovery::{dns, gossip_restore};
+use homing_expose::exposure::Exposures;
+use homing_expose::gateway::GatewayRole;
+use homing_expose::tun::Interface;
+use homing_expose::tunnels::Tunnels;
 use homing_fleet::oidc::Admission;
 use homing_fleet::startup::Startup;
 use homing_home::config::{Setting, Settings};
@@ -25,25 +35,15 @@ use homing_home::home::{Home, HomeLock};
 use homing_home::identity_file;
 use homing_home::origin::Origin;
 use homing_home::store::{Contents, Store};
+use homing_mcp_client::entry::Assistants;
 use homing_monitoring::Monitoring;
-use homing_proof::anchoring;
-use homing_proof::attestation::Attester;
-use homing_proof::audit::AuditLog;
-use homing_proof::audit::history::History;
-use homing_proof::audit::marks::Opening;
-use homing_proxy::exposure::Exposures;
-use homing_proxy::gateway::GatewayRole;
-use homing_proxy::tun::Interface;
-use homing_proxy::tunnels::Tunnels;
+use homing_os::clock::Clock;
+use homing_os::opaque::Opaque;
+use homing_os::task;
 use homing_relay::role::RelayRole;
 use homing_streams::dialer::Dialer;
-use homing_system::clock::Clock;
-use homing_system::opaque::Opaque;
-use homing_system::task;
-use homing_tools::entry::Assistants;
-use homing_transfer::content::{self, Content};
-use homing_transfer::message_state::MessageState;
 use homing_transport::{Proxy, Transport, TransportConfig, TransportError, TransportEvent};
+use homing_types::{IdentityKey, Service};
 use tokio::sync::{Notify, broadcast, mpsc, watch};
 
 use crate::api::{self, ApiSocket};
@@ -151,7 +151,7 @@ impl Resources {
         let required = Box::new(StoredRequirements(attester.clone()));
         let exposures =
             Exposures::load(&home, services, agent.clone(), streams, health.clone(), required)
-                .with_lister(homing_tools::list_own);
+                .with_lister(homing_mcp_client::list_own);
         exposures.secret_files.add_keys(&home, &config);
         let exposures = Arc::new(exposures.starting_with(&home, self.declared.services));
         if has_moved {
@@ -168,10 +168,10 @@ impl Resources {
             serves: config.content.serve,
             keeps_for_others: config.references.keep_for_trusted,
             is_first_home: self.origin.is_first,
-            had_theft: self.key.epoch() > homing_base::Generation::ROOT,
+            had_theft: self.key.epoch() > homing_types::Generation::ROOT,
         };
         let (down_sender, down) = watch::channel(false);
-        let tool_calls = homing_tools::Calls::new(&dialer, tunnels.gateway());
+        let tool_calls = homing_mcp_client::Calls::new(&dialer, tunnels.gateway());
         let shared = Shared {
             public_key: self.key.public(),
             started: clock.now().wall,
@@ -194,8 +194,8 @@ impl Resources {
             },
             call_maps: homing_monitoring::call_map::Gatherer::start(&dialer),
             members: homing_fleet::member_cache::MemberCache::default(),
-            catalogue: homing_tools::Catalogue::new(&tool_calls),
-            tool_clients: homing_tools::RemoteClients::new(&tool_calls),
+            catalogue: homing_mcp_client::Catalogue::new(&tool_calls),
+            tool_clients: homing_mcp_client::RemoteClients::new(&tool_calls),
             tool_calls,
             planner: crate::planner::Planner::new(self.program),
             found_cards: std::sync::OnceLock::new(),
@@ -295,7 +295,7 @@ impl Resources {
     }
 
     /// Returns the configured relays, or this node's own if it is a relay.
-    fn relays(&self) -> Vec<homing_base::RelayRef> {
+    fn relays(&self) -> Vec<homing_types::RelayRef> {
         match &self.relay {
             Some(role) if self.config.relays.is_empty() => vec![role.reference().clone()],
             _ => self.config.relays.clone(),
@@ -303,7 +303,7 @@ impl Resources {
     }
 
     /// Returns the relays that the core will choose for each fleet.
-    fn fleet_relays(&self) -> Vec<Vec<homing_base::RelayRef>> {
+    fn fleet_relays(&self) -> Vec<Vec<homing_types::RelayRef>> {
         if self.relay.is_some() {
             return Vec::new();
         }

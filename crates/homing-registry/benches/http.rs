@@ -18,11 +18,11 @@ use std::time::{Duration, Instant, SystemTime, UNIX_EPOCH};
 
 use axum::Router;
 use axum::routing::get;
-use homing_base::{AgentRecord, IdentityKey, InstanceId, Record, Seq, Wall};
 use homing_registry::cards::{Fetcher, FetcherConfig};
 use homing_registry::http::{Registry, Settings, serve};
 use homing_registry::network::StandaloneNetwork;
 use homing_registry::storage::sqlite::SqliteStorage;
+use homing_types::{AgentRecord, IdentityKey, InstanceId, Record, Seq, Wall};
 use nix::sys::resource::{UsageWho, getrusage};
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::{TcpListener, TcpStream};

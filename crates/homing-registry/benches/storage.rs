@@ -20,11 +20,11 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
 use std::time::{Duration, Instant};
 
-use homing_base::record::CardRef;
-use homing_base::{AgentRecord, IdentityKey, InstanceId, Mono, Now, Seq, Wall};
 use homing_registry::entity::{Source, StoredCard};
 use homing_registry::listing::{EntityKind, Listing, Skill};
 use homing_registry::storage::{Filter, Put, Query, Registration, SqliteStorage, Storage};
+use homing_types::record::CardRef;
+use homing_types::{AgentRecord, IdentityKey, InstanceId, Mono, Now, Seq, Wall};
 use nix::sys::resource::{UsageWho, getrusage};
 use rand_chacha::ChaCha8Rng;
 use rand_core::{Rng, SeedableRng};

@@ -8,9 +8,9 @@
 
 use std::str::FromStr;
 
-use homing_base::fleet::MemberName;
-use homing_base::name::LabelError;
-use homing_base::{Address, Name, NodeId, Now, Record, Wall};
+use homing_types::fleet::MemberName;
+use homing_types::name::LabelError;
+use homing_types::{Address, Name, NodeId, Now, Record, Wall};
 use serde::{Deserialize, Serialize};
 
 use crate::listing::Listing;

@@ -1,4 +1,4 @@
-//! The registry's limits. Record limits are in [`homing_base::limits`].
+//! The registry's limits. Record limits are in [`homing_types::limits`].
 
 use std::time::Duration;
 

@@ -6,7 +6,7 @@
 mod derive;
 pub(crate) mod services;
 
-use homing_base::fleet::FleetId;
+use homing_types::fleet::FleetId;
 use serde::{Deserialize, Serialize};
 
 /// The prefix of every [`fleet_tag`].

@@ -5,8 +5,8 @@
 
 use std::collections::BTreeMap;
 
-use homing_base::fleet::{FleetId, Ledger, Membership};
-use homing_base::{Name, NodeId, Record, Service};
+use homing_types::fleet::{FleetId, Ledger, Membership};
+use homing_types::{Name, NodeId, Record, Service};
 
 use crate::listing::services::Denied;
 use crate::listing::{Listing, PRIVATE_TAG, fleet_tag};

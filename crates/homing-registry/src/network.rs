@@ -5,9 +5,9 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use async_trait::async_trait;
-use homing_base::fleet::{FleetId, Membership};
-use homing_base::{InstanceId, IpnsName, IpnsRecord, NodeId, Record, Service};
 pub use homing_http::Stream as Tunnel;
+use homing_types::fleet::{FleetId, Membership};
+use homing_types::{InstanceId, IpnsName, IpnsRecord, NodeId, Record, Service};
 use serde::{Deserialize, Serialize};
 
 use crate::entity::EntityKey;

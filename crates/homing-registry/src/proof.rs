@@ -9,9 +9,9 @@
 //! A proof identifies its agent, so no other agent can reuse it. It is embedded in the agent's
 //! card, whose digest is in the agent's record, so both parties have signed.
 
-use homing_base::cbor::{self, CborError};
-use homing_base::sign1::{self, Domain, Envelope};
-use homing_base::{Generation, IdentityKey, Name, NodeId, Now, PublicKey, Wall};
+use homing_types::cbor::{self, CborError};
+use homing_types::sign1::{self, Domain, Envelope};
+use homing_types::{Generation, IdentityKey, Name, NodeId, Now, PublicKey, Wall};
 use minicbor::{Decode, Encode};
 
 use crate::limits::{
@@ -69,7 +69,7 @@ impl OwnerProof {
         if proof.expires <= now.wall {
             return Err(ProofError::Expired { expires: proof.expires, now: now.wall });
         }
-        if proof.issued > now.wall.after(homing_base::limits::CLOCK_SKEW_MAX) {
+        if proof.issued > now.wall.after(homing_types::limits::CLOCK_SKEW_MAX) {
             return Err(ProofError::Clock { issued: proof.issued, now: now.wall });
         }
         Ok(proof)

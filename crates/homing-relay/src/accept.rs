@@ -9,12 +9,12 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use futures_util::{FutureExt, TryFutureExt};
-use homing_base::Mono;
 use homing_fleet::oidc::wire;
 use homing_fleet::{announcements, desk};
 use homing_http::server;
-use homing_system::clock;
-use homing_system::task::SpawnBoxed;
+use homing_os::clock;
+use homing_os::task::SpawnBoxed;
+use homing_types::Mono;
 use hyper::body::Incoming;
 use hyper::http::request::Parts;
 use hyper::service::service_fn;

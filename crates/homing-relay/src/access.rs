@@ -7,11 +7,11 @@
 use std::collections::{BTreeSet, HashMap};
 use std::sync::{Arc, OnceLock};
 
-use homing_base::fleet::FleetId;
-use homing_base::{Generation, InstanceId, NodeId};
 use homing_control::agent::AgentHandle;
 use homing_fleet::fleet_pass::{FleetPass, SEPARATOR};
 use homing_transport::relay_pass::RelayPass;
+use homing_types::fleet::FleetId;
+use homing_types::{Generation, InstanceId, NodeId};
 use iroh::EndpointId;
 use iroh_relay::server::{Access, AccessControl, ClientRequest, ConnectionId};
 use parking_lot::{Mutex, RwLock};

@@ -9,9 +9,9 @@ use std::os::unix::fs::{OpenOptionsExt, PermissionsExt};
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
-use homing_base::Wall;
 use homing_http::tls::server_config;
-use homing_system::clock::wall;
+use homing_os::clock::wall;
+use homing_types::Wall;
 use parking_lot::Mutex;
 use rustls::pki_types::pem::PemObject;
 use rustls::pki_types::{CertificateDer, PrivateKeyDer};

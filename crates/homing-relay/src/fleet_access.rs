@@ -7,13 +7,13 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use futures_util::future::join_all;
-use homing_base::fleet::{FleetError, FleetId, Ledger};
-use homing_base::{NodeId, Now, RelayRef};
 use homing_control::agent::AgentHandle;
 use homing_core::Agent;
 use homing_fleet::fleet_pass::FleetPass;
 use homing_fleet::view::ends_only_token;
 use homing_transport::relay_node;
+use homing_types::fleet::{FleetError, FleetId, Ledger};
+use homing_types::{NodeId, Now, RelayRef};
 use parking_lot::Mutex;
 
 /// The interval at which the lists are read, and relays with an unknown node are asked for it.

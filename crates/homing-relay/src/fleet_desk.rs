@@ -7,14 +7,14 @@ use std::time::Duration;
 
 use axum::body::Body;
 use homing_api::ApiError;
-use homing_base::cbor;
-use homing_base::fleet::{FleetId, Ledger};
 use homing_control::agent::AgentHandle;
 use homing_core::Command;
 use homing_core::io::FleetCommand;
 use homing_fleet::desk::server;
 use homing_fleet::desk::wire::{Credential, REQUEST_BYTES_MAX, Reply, Request};
 use homing_fleet::update;
+use homing_types::cbor;
+use homing_types::fleet::{FleetId, Ledger};
 use http_body_util::{BodyExt, Limited};
 use hyper::body::Incoming;
 use hyper::header::{CACHE_CONTROL, CONTENT_TYPE};

@@ -6,8 +6,8 @@
 use std::time::Duration;
 
 use homing_api::ApiError;
-use homing_base::NodeId;
-use homing_base::fleet::{Ledger, NoticeId};
+use homing_types::NodeId;
+use homing_types::fleet::{Ledger, NoticeId};
 use iroh_relay::server::clients::Clients;
 
 use crate::access::Gate;

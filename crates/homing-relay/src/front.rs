@@ -2,8 +2,8 @@
 
 use std::net::{IpAddr, SocketAddr, UdpSocket};
 
-use homing_base::RelayRef;
 use homing_home::config::RelaySettings;
+use homing_types::RelayRef;
 
 /// What the operator has said about the way to the relay. By default, clients reach it directly.
 #[derive(Default)]

@@ -8,16 +8,16 @@ use std::mem::DropGuard;
 use std::sync::OnceLock;
 
 use axum::body::Body;
-use homing_base::fleet::FleetId;
-use homing_base::limits::CLOCK_SKEW_MAX;
-use homing_base::{Mono, PublicKey, cbor};
 use homing_control::agent::AgentHandle;
 use homing_fleet::oidc::limits::{
     BATCH_MAX, DECISION_TIMEOUT, FLEET_WAITING_MAX, POLL_HOLD, REQUEST_BYTES_MAX, SIGNERS_MAX,
     WAITING_MAX,
 };
 use homing_fleet::oidc::wire::{Parcel, Poll, Reply, Request};
-use homing_system::random::random_seed;
+use homing_os::random::random_seed;
+use homing_types::fleet::FleetId;
+use homing_types::limits::CLOCK_SKEW_MAX;
+use homing_types::{Mono, PublicKey, cbor};
 use http_body_util::{BodyExt, Limited};
 use hyper::body::Incoming;
 use hyper::header::CONTENT_TYPE;

@@ -36,9 +36,9 @@ use std::num::NonZeroU32;
 use std::path::PathBuf;
 use std::sync::Arc;
 
-use homing_base::RelayRef;
-use homing_system::boxed;
-use homing_system::task::SpawnBoxed;
+use homing_os::boxed;
+use homing_os::task::SpawnBoxed;
+use homing_types::RelayRef;
 use iroh_relay::KeyCache;
 use iroh_relay::protos::handshake::RelayUrls;
 use iroh_relay::server::clients::Clients;

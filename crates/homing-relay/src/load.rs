@@ -7,8 +7,8 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use homing_base::Mono;
-use homing_system::clock::awake_since_boot;
+use homing_os::clock::awake_since_boot;
+use homing_types::Mono;
 use parking_lot::Mutex;
 use tokio::sync::Semaphore;
 use tokio::time::{sleep, timeout};

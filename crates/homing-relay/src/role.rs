@@ -5,15 +5,15 @@ use std::net::SocketAddr;
 use std::num::NonZeroU32;
 
 use homing_api::agent::ServedRelay;
-use homing_base::fleet::FleetId;
-use homing_base::{NodeId, Record, RelayRef};
 use homing_control::agent::AgentHandle;
 use homing_home::config::{RelayAccess as Access, RelaySettings};
 use homing_home::health::Health;
 use homing_home::home::Home;
-use homing_system::clock;
+use homing_os::clock;
 use homing_transport::limits::PROBE_DENIED;
 use homing_transport::{OwnRelay, WellKnown};
+use homing_types::fleet::FleetId;
+use homing_types::{NodeId, Record, RelayRef};
 use parking_lot::Mutex;
 use tokio::sync::watch;
 
@@ -127,7 +127,7 @@ impl RelayRole {
     /// Updates the document served at `/.well-known/homing`.
     pub fn publish(&self, record: &Record, direct: &[SocketAddr]) {
         let document = WellKnown { record: record.bytes().to_vec(), direct: direct.to_vec() };
-        let bytes = homing_base::cbor::encode(&document);
+        let bytes = homing_types::cbor::encode(&document);
         self.well_known.send_if_modified(|old| {
             let changed = *old != bytes;
             *old = bytes;

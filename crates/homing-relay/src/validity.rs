@@ -2,8 +2,8 @@
 
 use std::path::Path;
 
-use homing_base::Wall;
-use homing_base::time::Timestamp;
+use homing_types::Wall;
+use homing_types::time::Timestamp;
 use rustls::pki_types::CertificateDer;
 use rustls::pki_types::pem::PemObject;
 

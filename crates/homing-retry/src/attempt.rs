@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use homing_base::{InstanceId, Mono};
+use homing_types::{InstanceId, Mono};
 
 use crate::first_bytes::FirstBytes;
 use crate::limits::{

@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use homing_base::{InstanceId, Mono, NodeId};
+use homing_types::{InstanceId, Mono, NodeId};
 
 use crate::attempt::{Attempt, Setback};
 use crate::call_limit::CallLimit;

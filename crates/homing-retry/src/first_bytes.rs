@@ -11,7 +11,7 @@
 use std::sync::Arc;
 use std::task::Waker;
 
-use homing_base::Mono;
+use homing_types::Mono;
 use parking_lot::Mutex;
 
 use crate::limits::FIRST_BYTES_MAX;

@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use homing_base::backoff::Backoff;
+use homing_types::backoff::Backoff;
 
 /// A live peer accepts or refuses a stream within this time; a shorter timeout proves nothing.
 pub const SILENCE_MIN: Duration = Duration::from_millis(950);

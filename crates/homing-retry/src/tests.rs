@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use homing_base::{Mono, NodeId};
+use homing_types::{Mono, NodeId};
 use proptest::collection::vec;
 use proptest::prelude::*;
 use proptest::sample::select;

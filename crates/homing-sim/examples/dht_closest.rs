@@ -6,10 +6,10 @@
 use std::hint::black_box;
 use std::time::Instant;
 
-use homing_base::{Mono, NodeId};
 use homing_dht::Contact;
 use homing_dht::table::Table;
 use homing_sim::dht::value::SimLocator;
+use homing_types::{Mono, NodeId};
 use rand_chacha::ChaCha8Rng;
 use rand_core::{Rng, SeedableRng};
 

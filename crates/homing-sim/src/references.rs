@@ -12,7 +12,6 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
-use homing_base::{IdentityKey, NodeId, Now, Reference, ReferenceName, Wall};
 use homing_core::io::{
     ReferenceCommand, ReferenceKey, ReferenceSettings, ReferenceView, ReferenceWrite, RequestId,
     StoredReferences,
@@ -24,6 +23,7 @@ use homing_dht::{
     CommandId, Config, Contact, Dht, DhtCommand, DhtInput, DhtOutput, Item, Message, Outcome,
     Report, Slot,
 };
+use homing_types::{IdentityKey, NodeId, Now, Reference, ReferenceName, Wall};
 
 use crate::defaults::with_defaults;
 use crate::dht::value::SimLocator;
@@ -186,7 +186,7 @@ impl Model for Network {
 
 impl Network {
     fn new(scenario: ReferenceScenario) -> Self {
-        homing_base::verification::cache_on_this_thread();
+        homing_types::verification::cache_on_this_thread();
         let mut world = World::new(Random::new(scenario.seed), EPOCH);
         let mut nodes = Vec::new();
         for _ in 0..FIRST_SERVER + scenario.keepers + scenario.helpers {

@@ -4,7 +4,7 @@ use std::fmt::{self, Display};
 use std::str::FromStr;
 use std::time::Duration;
 
-use homing_base::time::{DurationError, parse_duration};
+use homing_types::time::{DurationError, parse_duration};
 use serde::{Deserialize, Deserializer, Serialize, Serializer};
 
 /// A duration that is serialised as text, such as `40m`.

@@ -16,9 +16,9 @@ use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
 use homing_api::sse::lexer::{Field, Lexer, Token};
-use homing_base::Mono;
 use homing_mcp::endpoint::ENDPOINT_EVENT;
-use homing_system::clock;
+use homing_os::clock;
+use homing_types::Mono;
 
 /// How long a stream has to be silent to count as idle. Unless it is owed a farewell, a gateway
 /// sends a request that cannot be repeated only on a stream that was active more recently.

@@ -6,17 +6,17 @@ use std::time::Duration;
 
 use futures_util::future::join;
 use homing_api::{ApiError, Code};
-use homing_base::{Mono, NodeId, Service};
 use homing_control::agent::peer_ref;
 use homing_control::problem;
 use homing_core::io::DialTarget;
 use homing_core::message::Refusal;
 use homing_core::{Answer, Command, Failure};
+use homing_os::boxed;
 use homing_retry::{
     Attempt, Call, CallLimit, Cause, Evidence, FirstBytes, SILENCE_MIN, Setback, judge,
 };
-use homing_system::boxed;
 use homing_transport::StreamError;
+use homing_types::{Mono, NodeId, Service};
 use tokio::time::{sleep, timeout};
 use tracing::debug;
 

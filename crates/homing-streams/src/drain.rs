@@ -18,7 +18,7 @@ use homing_core::Command;
 use homing_core::io::Event;
 use homing_core::limits::DRAIN;
 use homing_home::health::Health;
-use homing_system::boxed;
+use homing_os::boxed;
 use homing_transport::Transport;
 use parking_lot::Mutex;
 use tokio::time::{sleep, timeout};

@@ -7,11 +7,11 @@ use std::time::Duration;
 
 use homing_api::calls::{CallKind, Direction};
 use homing_api::{ApiError, Code};
-use homing_base::fleet::TagRef;
-use homing_base::{Mono, NodeId, Service};
 use homing_control::agent::tag_ref;
 use homing_core::{Answer, Command};
-use homing_system::boxed;
+use homing_os::boxed;
+use homing_types::fleet::TagRef;
+use homing_types::{Mono, NodeId, Service};
 use tracing::debug;
 
 use crate::dialer::Dialer;

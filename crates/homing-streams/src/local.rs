@@ -11,7 +11,7 @@ use std::task::{Context, Poll};
 use std::time::Duration;
 
 use homing_api::ApiError;
-use homing_system::{boxed, linger};
+use homing_os::{boxed, linger};
 use rustix::net::{AddressFamily, RecvFlags, SocketType, getsockname, recv, sockopt};
 use tokio::io::{AsyncRead, AsyncReadExt, AsyncWrite, AsyncWriteExt, Interest, Ready};
 use tokio::net::{TcpStream, UnixStream, tcp};

@@ -4,9 +4,9 @@
 
 use std::time::Duration;
 
-use homing_base::{InstanceId, NodeId, Service};
 use homing_core::io::DialTarget;
 use homing_retry::Attempt;
+use homing_types::{InstanceId, NodeId, Service};
 use tokio::time::timeout;
 use tracing::debug;
 

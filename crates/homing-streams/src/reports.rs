@@ -6,9 +6,9 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 use homing_api::{ApiError, Code};
-use homing_base::{NodeId, Service};
 use homing_control::problem;
-use homing_system::boxed;
+use homing_os::boxed;
+use homing_types::{NodeId, Service};
 use http_body_util::Full;
 use hyper::Response;
 use hyper::body::Bytes;

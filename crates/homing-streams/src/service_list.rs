@@ -6,7 +6,7 @@
 use std::time::Duration;
 
 use homing_api::streams::Protocol;
-use homing_base::Service;
+use homing_types::Service;
 use http_body_util::Full;
 use hyper::Response;
 use hyper::body::Bytes;

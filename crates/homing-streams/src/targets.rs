@@ -2,8 +2,8 @@
 
 use std::collections::BTreeMap;
 
-use homing_base::InstanceId;
 use homing_core::io::DialTarget;
+use homing_types::InstanceId;
 
 /// An endpoint's addresses are kept until at least this many others have been called.
 const TARGETS_MAX: usize = 1_024;

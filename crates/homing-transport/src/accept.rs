@@ -11,9 +11,9 @@
 use std::pin::pin;
 use std::sync::Arc;
 
-use homing_base::InstanceId;
 use homing_core::io::Door;
-use homing_system::clock;
+use homing_os::clock;
+use homing_types::InstanceId;
 use iroh::Endpoint;
 use iroh::endpoint::{Connection, Incoming, IncomingAddr, VarInt};
 use tokio::sync::{OwnedSemaphorePermit, Semaphore, oneshot};

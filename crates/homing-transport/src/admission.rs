@@ -6,7 +6,7 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-use homing_base::{InstanceId, NodeId};
+use homing_types::{InstanceId, NodeId};
 use parking_lot::Mutex;
 use tokio::sync::watch;
 

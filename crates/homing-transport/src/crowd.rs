@@ -11,8 +11,8 @@ use std::sync::{Arc, Weak};
 use std::time::Duration;
 
 use futures_util::FutureExt;
-use homing_base::Mono;
-use homing_system::{clock, task};
+use homing_os::{clock, task};
+use homing_types::Mono;
 use parking_lot::Mutex;
 use tokio::runtime::{Handle, Runtime};
 use tokio::time::sleep;

@@ -1,9 +1,9 @@
 //! Answers the questions of `doctor`, `netcheck` and delayed calls from what the transport has seen.
 
-use homing_base::RelayRef;
 use homing_core::io::DialTarget;
 use homing_core::message::Network;
-use homing_system::clock;
+use homing_os::clock;
+use homing_types::RelayRef;
 
 use crate::activity::acknowledgements;
 use crate::health::NetworkState;

@@ -7,8 +7,8 @@
 use std::net::SocketAddr;
 use std::sync::Arc;
 
-use homing_base::{InstanceId, RelayRef};
 use homing_core::io::{DialError, DialId, DialTarget, Door, Input, LinkId};
+use homing_types::{InstanceId, RelayRef};
 use iroh::endpoint::{ConnectOptions, Connection};
 use iroh::{EndpointAddr, EndpointId, TransportAddr};
 
@@ -190,7 +190,7 @@ async fn reach_node(
     let record = &node.record;
     let mut direct = node.direct.clone();
     direct.extend(record.direct.iter().copied());
-    direct.truncate(homing_base::limits::DIRECT_ADDRESSES_MAX);
+    direct.truncate(homing_types::limits::DIRECT_ADDRESSES_MAX);
     let mut relays = record.relays.clone();
     relays.push(relay.clone());
     // Use the front door for an untrusted node, unless it is only reachable directly.

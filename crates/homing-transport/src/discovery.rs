@@ -9,7 +9,7 @@ use std::net::SocketAddr;
 use std::pin::pin;
 use std::sync::Arc;
 
-use homing_base::RelayRef;
+use homing_types::RelayRef;
 use iroh::{Endpoint, Watcher};
 use tokio::sync::watch;
 use tokio::time::sleep;

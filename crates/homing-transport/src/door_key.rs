@@ -1,9 +1,9 @@
 //! The keys of the node's doors, which are new at every start.
 
-use homing_base::InstanceId;
-use homing_base::sign1::{self, Domain};
 use homing_core::io::Door;
 use homing_core::message::EndpointProof;
+use homing_types::InstanceId;
+use homing_types::sign1::{self, Domain};
 use iroh::{EndpointId, SecretKey};
 
 use crate::relay_pass::RelayPass;
@@ -30,7 +30,7 @@ impl DoorKey {
         let pass = |endpoint: EndpointId| {
             let identity = config.identity.as_ref()?;
             let proof = EndpointProof { instance, endpoint: InstanceId(*endpoint.as_bytes()) };
-            let payload = homing_base::cbor::encode(&proof);
+            let payload = homing_types::cbor::encode(&proof);
             let proof = sign1::sign(identity, Domain::EndpointProof, &payload);
             Some(RelayPass { key: identity.public(), proof }.to_string())
         };

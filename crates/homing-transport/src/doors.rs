@@ -7,9 +7,9 @@
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr};
 use std::sync::Arc;
 
-use homing_base::{InstanceId, RelayRef};
 use homing_core::io::Door;
-use homing_system::task;
+use homing_os::task;
+use homing_types::{InstanceId, RelayRef};
 use iroh::dns::DnsResolver;
 use iroh::endpoint::{BindOpts, Builder, Connection, QuicTransportConfig, ServerConfig, presets};
 use iroh::tls::CaTlsConfig;
@@ -131,7 +131,7 @@ impl Doors {
         let pair = self.open.write().take();
         let Some(Pair { front, main }) = pair else { return };
         let bound = main.bound_sockets();
-        homing_system::logs::expect_closing_endpoints();
+        homing_os::logs::expect_closing_endpoints();
         // Spawned, because an endpoint leaks its sockets if closing is cancelled.
         let both = task::spawn(async move {
             tokio::join!(front.close(), main.close());
@@ -233,7 +233,7 @@ fn base(
 
 /// Describes the local relay, with the UDP port of the real one that answers address discovery.
 fn local_relay(discovery: Option<&RelayRef>) -> Arc<RelayConfig> {
-    let port = |relay: &RelayRef| relay.quic_port.unwrap_or(homing_base::relay::QUIC_PORT_DEFAULT);
+    let port = |relay: &RelayRef| relay.quic_port.unwrap_or(homing_types::relay::QUIC_PORT_DEFAULT);
     Arc::new(RelayConfig::new(loopback::url(), discovery.map(port).map(RelayQuicConfig::new)))
 }
 

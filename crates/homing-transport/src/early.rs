@@ -7,8 +7,8 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use homing_base::Mono;
-use homing_system::clock;
+use homing_os::clock;
+use homing_types::Mono;
 use parking_lot::Mutex;
 use tokio::time::{sleep, timeout};
 

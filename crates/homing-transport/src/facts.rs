@@ -6,12 +6,12 @@ use std::collections::BTreeMap;
 use std::net::{IpAddr, SocketAddr};
 use std::sync::Arc;
 
-use homing_base::ip::is_public;
-use homing_base::limits::{DIRECT_ADDRESSES_MAX, RELAYS_MAX};
-use homing_base::{Address, RelayRef};
 use homing_core::io::{EndpointFacts, Input};
 use homing_core::message::Network;
-use homing_system::task;
+use homing_os::task;
+use homing_types::ip::is_public;
+use homing_types::limits::{DIRECT_ADDRESSES_MAX, RELAYS_MAX};
+use homing_types::{Address, RelayRef};
 use iroh::{EndpointAddr, Watcher};
 
 use crate::bridges::{self, Likeness};

@@ -2,8 +2,8 @@
 
 use std::collections::BTreeMap;
 
-use homing_base::RelayRef;
-use homing_base::fleet::FleetId;
+use homing_types::RelayRef;
+use homing_types::fleet::FleetId;
 use parking_lot::Mutex;
 use tokio::sync::watch;
 

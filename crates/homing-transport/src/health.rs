@@ -1,8 +1,8 @@
 //! The state of the relays and lanes in use, for diagnosis.
 
-use homing_base::RelayRef;
 use homing_core::io::EndpointFacts;
 use homing_core::message::Network;
+use homing_types::RelayRef;
 
 /// One relay's state.
 #[derive(Clone, Debug, PartialEq, Eq)]

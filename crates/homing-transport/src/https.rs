@@ -5,10 +5,10 @@
 
 use std::net::SocketAddr;
 
-use homing_base::{Mono, Now, Record, UnverifiedRecord};
 use homing_core::io::DialError;
 use homing_http::dial::Dial;
 use homing_http::{Stream, client};
+use homing_types::{Mono, Now, Record, UnverifiedRecord};
 use http_body_util::{BodyExt, Full, Limited};
 use hyper::body::{Bytes, Incoming};
 use hyper::client::conn::http1::SendRequest;
@@ -123,7 +123,7 @@ pub(crate) async fn well_known(server: &RelayServer) -> Result<RelayNode, DialEr
         .await
         .unwrap_or_else(|_| Err(server.silence()))
         .map_err(DialError::Relay)?;
-    match record.check_lifetime(Now { mono: Mono::default(), wall: homing_system::clock::wall() }) {
+    match record.check_lifetime(Now { mono: Mono::default(), wall: homing_os::clock::wall() }) {
         Ok(()) => Ok(RelayNode { record, direct }),
         Err(_) => Err(DialError::ClockSkew { peer: record.node_id(), issued: record.issued }),
     }
@@ -139,15 +139,15 @@ pub struct WellKnown {
     /// The node's direct addresses, if it publishes any.
     #[cbor(
         n(2),
-        encode_with = "homing_base::record::encode_direct",
-        decode_with = "homing_base::record::decode_direct"
+        encode_with = "homing_types::record::encode_direct",
+        decode_with = "homing_types::record::decode_direct"
     )]
     pub direct: Vec<SocketAddr>,
 }
 
 /// Reads the body of `/.well-known/homing`.
 fn read_well_known(body: &[u8]) -> Result<(Record, Vec<SocketAddr>), String> {
-    let answer: WellKnown = homing_base::cbor::decode(body, limits::WELL_KNOWN_BYTES_MAX)
+    let answer: WellKnown = homing_types::cbor::decode(body, limits::WELL_KNOWN_BYTES_MAX)
         .map_err(|e| format!("its response is malformed: {e}"))?;
     let record =
         UnverifiedRecord::parse(&answer.record).and_then(UnverifiedRecord::verify_signature);

@@ -75,11 +75,11 @@ use std::net::SocketAddr;
 use std::sync::Arc;
 use std::time::Duration;
 
-use homing_base::{InstanceId, NodeId, RelayRef};
 use homing_core::io::{DialId, DialTarget, Door, EndpointFacts, LinkId, PortRequest};
 use homing_core::message::{ByeReason, Message};
+use homing_os::boxed;
 use homing_retry::FirstBytes;
-use homing_system::boxed;
+use homing_types::{InstanceId, NodeId, RelayRef};
 use tokio::sync::{Notify, mpsc, watch};
 
 use admission::Admission;
@@ -207,9 +207,9 @@ impl Transport {
     }
 
     /// Returns the secret key of [`Transport::instance`], which signs attestation statements.
-    pub fn instance_key(&self) -> Option<homing_base::IdentityKey> {
+    pub fn instance_key(&self) -> Option<homing_types::IdentityKey> {
         let seed = self.shared.doors.pair()?.front.secret_key().to_bytes();
-        Some(homing_base::IdentityKey::from_seed(seed))
+        Some(homing_types::IdentityKey::from_seed(seed))
     }
 
     /// Starts an attempt to connect. Ends in `Input::LinkUp` or `Input::DialFailed` within 10 s.
@@ -252,7 +252,7 @@ impl Transport {
     }
 
     /// Replaces the proofs of membership for relays that admit by fleet.
-    pub fn set_fleet_passes(&self, passes: Vec<(homing_base::fleet::FleetId, String)>) {
+    pub fn set_fleet_passes(&self, passes: Vec<(homing_types::fleet::FleetId, String)>) {
         self.shared.relays.passes.set(passes);
     }
 
@@ -283,7 +283,7 @@ impl Transport {
 
     /// Returns whether packets are held up between this node and the relay that it serves.
     pub fn is_own_relay_behind(&self) -> bool {
-        self.shared.relays.is_own_relay_behind(homing_system::clock::since_boot())
+        self.shared.relays.is_own_relay_behind(homing_os::clock::since_boot())
     }
 
     /// Returns the TCP lanes, for their counters.
@@ -378,7 +378,7 @@ impl Transport {
 
     /// Notes the peers whose streams are all silent, and whose links the core probes rarely.
     pub fn set_silent_peers(&self, peers: &[NodeId]) {
-        self.shared.silent.set(homing_system::clock::since_boot(), peers);
+        self.shared.silent.set(homing_os::clock::since_boot(), peers);
     }
 
     /// Sends no more bytes early to a host that owes an acknowledgement, until it promises again.

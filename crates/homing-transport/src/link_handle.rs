@@ -2,9 +2,9 @@
 
 use std::sync::Arc;
 
-use homing_base::Mono;
 use homing_core::message::ByeReason;
-use homing_system::clock;
+use homing_os::clock;
+use homing_types::Mono;
 use iroh::endpoint::{Connection, VarInt};
 use parking_lot::Mutex;
 use tokio::sync::watch;
@@ -81,7 +81,7 @@ impl LinkHandle {
 
     /// Closes the connection, sending the reason as an error code and as text.
     fn close(&self, reason: ByeReason) {
-        let code = homing_base::cbor::encode(&reason).first().copied().unwrap_or_default();
+        let code = homing_types::cbor::encode(&reason).first().copied().unwrap_or_default();
         spans::close(&self.connection, VarInt::from_u32(u32::from(code)), &format!("{reason:?}"));
     }
 }

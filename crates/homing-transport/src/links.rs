@@ -10,11 +10,11 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
 use futures_util::{FutureExt, StreamExt};
-use homing_base::limits::MESSAGE_BYTES_MAX;
-use homing_base::{InstanceId, Mono};
 use homing_core::io::{DialId, Door, Input, LinkId, LinkUp};
 use homing_core::message::{ByeReason, Message};
-use homing_system::task;
+use homing_os::task;
+use homing_types::limits::MESSAGE_BYTES_MAX;
+use homing_types::{InstanceId, Mono};
 use iroh::endpoint::{Connection, PathEvent, RecvStream, SendStream};
 use parking_lot::Mutex;
 use tokio::sync::mpsc::error::TrySendError;

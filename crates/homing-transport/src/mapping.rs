@@ -8,9 +8,9 @@ use std::net::{Ipv4Addr, SocketAddr};
 use std::sync::Arc;
 
 use futures_util::StreamExt;
-use homing_base::RelayRef;
-use homing_base::relay::QUIC_PORT_DEFAULT;
-use homing_system::task;
+use homing_os::task;
+use homing_types::RelayRef;
+use homing_types::relay::QUIC_PORT_DEFAULT;
 use iroh_relay::quic::{QUIC_ADDR_DISC_CLOSE_CODE, QUIC_ADDR_DISC_CLOSE_REASON, QuicClient};
 
 use crate::limits::{CLOSE_TIMEOUT, MAPPING_TIMEOUT};

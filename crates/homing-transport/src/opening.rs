@@ -10,11 +10,11 @@ use std::sync::Arc;
 use std::task::Poll;
 use std::time::Duration;
 
-use homing_base::{InstanceId, Mono};
 use homing_core::io::{DialTarget, Door};
 use homing_core::message::Refusal;
+use homing_os::clock;
 use homing_retry::FirstBytes;
-use homing_system::clock;
+use homing_types::{InstanceId, Mono};
 use iroh::endpoint::{Connection, ConnectionError, RecvStream, SendStream};
 use tokio::time::timeout;
 use tracing::debug;
@@ -165,7 +165,7 @@ impl Opening<'_> {
         mut recv: RecvStream,
     ) -> Result<(OpenedStream, Acceptance), StreamError> {
         let mut sender = EarlySender { send: &mut send, first: None, is_accepted: false };
-        write_frame(sender.send, &homing_base::cbor::encode(self.header)).await?;
+        write_frame(sender.send, &homing_types::cbor::encode(self.header)).await?;
         let asked = clock::since_boot();
         let may_send = slot.early.lock().on_header(asked, || in_use::rtt(connection));
         sender.first = self.first.filter(|_| may_send);

@@ -1,6 +1,6 @@
 //! Holds and closes the endpoints over which an agent calls itself. `own` binds and connects them.
 
-use homing_system::task;
+use homing_os::task;
 use iroh::Endpoint;
 use tokio::sync::Mutex;
 use tokio::time::timeout;

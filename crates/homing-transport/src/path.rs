@@ -3,7 +3,7 @@
 use std::net::SocketAddr;
 use std::time::Duration;
 
-use homing_base::RelayRef;
+use homing_types::RelayRef;
 use iroh::TransportAddr;
 use iroh::endpoint::{Connection, Path};
 

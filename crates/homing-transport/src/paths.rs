@@ -10,10 +10,10 @@ use std::time::Duration;
 use homing_api::HOMING;
 use homing_api::network::{Lanes, NetworkFacts};
 use homing_api::peers::{Path, PathKind};
-use homing_base::Mono;
 use homing_core::io::{Door, TrustState};
 use homing_core::message::Network;
 use homing_core::view::{LinkView, PeerView};
+use homing_types::Mono;
 
 use crate::health::LaneFault;
 use crate::limits::MTU_V4_MIN;

@@ -7,8 +7,8 @@ use std::sync::atomic::AtomicU64;
 use std::sync::atomic::Ordering::{Acquire, Relaxed, Release};
 use std::time::Duration;
 
-use homing_base::Mono;
-use homing_system::clock;
+use homing_os::clock;
+use homing_types::Mono;
 use tokio::sync::Notify;
 use tokio::time::sleep;
 

@@ -3,8 +3,8 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
-use homing_base::{InstanceId, Mono};
-use homing_system::clock;
+use homing_os::clock;
+use homing_types::{InstanceId, Mono};
 use iroh::endpoint::{Connection, WeakConnectionHandle};
 use parking_lot::Mutex;
 use tokio::sync::Notify;

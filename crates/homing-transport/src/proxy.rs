@@ -5,8 +5,8 @@
 
 use std::fmt;
 
-use homing_base::RelayRef;
 use homing_http::{NoProxy, Proxies, Scheme};
+use homing_types::RelayRef;
 
 use crate::error::TransportError;
 use crate::relay_book::RelayBook;

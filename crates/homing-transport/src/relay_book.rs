@@ -19,10 +19,10 @@ use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr};
 use std::sync::Arc;
 
 use data_encoding::HEXLOWER;
-use homing_base::RelayRef;
 use homing_http::dial::Dial;
 use homing_http::{Authorities, Outbound, foreign_name};
-use homing_system::boxed;
+use homing_os::boxed;
+use homing_types::RelayRef;
 use iroh::RelayUrl;
 use iroh::dns::{BoxIter, DnsError, Resolver, TxtRecordData};
 use parking_lot::Mutex;

@@ -4,10 +4,10 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
-use homing_base::{NodeId, RelayRef};
 use homing_core::io::DialError;
 use homing_http::Outbound;
-use homing_system::boxed;
+use homing_os::boxed;
+use homing_types::{NodeId, RelayRef};
 use hyper::header::CONTENT_TYPE;
 use hyper::{Request, StatusCode};
 

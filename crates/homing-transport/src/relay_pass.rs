@@ -9,9 +9,9 @@ use std::fmt;
 use std::str::FromStr;
 
 use data_encoding::BASE64URL_NOPAD;
-use homing_base::sign1::{Domain, Envelope};
-use homing_base::{Generation, InstanceId, NodeId, PublicKey};
 use homing_core::message::EndpointProof;
+use homing_types::sign1::{Domain, Envelope};
+use homing_types::{Generation, InstanceId, NodeId, PublicKey};
 
 /// The maximum length of an encoded pass.
 pub const PASS_CHARS_MAX: usize = 640;
@@ -85,13 +85,13 @@ pub enum PassError {
 
 #[cfg(test)]
 mod tests {
-    use homing_base::{IdentityKey, sign1};
+    use homing_types::{IdentityKey, sign1};
 
     use super::*;
 
     fn pass(key: &IdentityKey, endpoint: InstanceId) -> RelayPass {
         let proof = EndpointProof { instance: InstanceId([1; 32]), endpoint };
-        let proof = sign1::sign(key, Domain::EndpointProof, &homing_base::cbor::encode(&proof));
+        let proof = sign1::sign(key, Domain::EndpointProof, &homing_types::cbor::encode(&proof));
         RelayPass { key: key.public(), proof }
     }
 

@@ -5,10 +5,10 @@ use std::os::fd::{AsFd, OwnedFd};
 use std::sync::Arc;
 use std::time::Duration;
 
-use homing_base::RelayRef;
 use homing_http::dial::{self, Dial, HostReport};
 use homing_http::{Proxy, Stream, tls};
-use homing_system::{boxed, clock};
+use homing_os::{boxed, clock};
+use homing_types::RelayRef;
 use tokio::time::timeout;
 
 use crate::limits::{PROXY_FIRST_TUNNEL, PROXY_TIMEOUT};

@@ -2,9 +2,9 @@
 
 use std::sync::{Arc, OnceLock};
 
-use homing_base::InstanceId;
 use homing_core::io::EndpointFacts;
-use homing_system::opaque::Opaque;
+use homing_os::opaque::Opaque;
+use homing_types::InstanceId;
 use iroh::endpoint::Connection;
 use iroh::unstable_net_report::NetReport;
 use parking_lot::Mutex;

@@ -6,9 +6,9 @@
 
 use std::sync::Arc;
 
-use homing_base::{InstanceId, Service};
 use homing_core::io::Input;
-use homing_system::task;
+use homing_os::task;
+use homing_types::{InstanceId, Service};
 use iroh::endpoint::{Connection, SendStream};
 
 use crate::limits::STREAMS_BESIDE_LINK_MAX;

@@ -3,8 +3,8 @@
 //! No ID is sent. Each side derives it from the TLS session (RFC 8446 §7.5), under a label of its
 //! own, so it reveals nothing about any key. That happens only if the log includes the span.
 
-use homing_base::{NodeId, Service};
 use homing_core::io::LinkId;
+use homing_types::{NodeId, Service};
 use iroh::endpoint::{Connection, SendStream, VarInt};
 use tracing::{Span, debug, debug_span, field};
 

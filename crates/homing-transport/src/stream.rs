@@ -13,11 +13,11 @@
 use std::time::Duration;
 
 use homing_api::streams::{Handling, Protocol, Reads};
-use homing_base::cbor::{self, CborError};
-use homing_base::{InstanceId, Service};
 use homing_core::io::DialError;
 use homing_core::message::Refusal;
-use homing_system::task;
+use homing_os::task;
+use homing_types::cbor::{self, CborError};
+use homing_types::{InstanceId, Service};
 use iroh::endpoint::{Connection, ReadError, ReadExactError, RecvStream, SendStream, VarInt};
 use minicbor::{Decode, Encode};
 use tracing::Span;

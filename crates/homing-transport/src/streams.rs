@@ -2,8 +2,8 @@
 
 use std::sync::Arc;
 
-use homing_base::InstanceId;
-use homing_system::task;
+use homing_os::task;
+use homing_types::InstanceId;
 use iroh::endpoint::{Connection, RecvStream, SendStream};
 use tokio::sync::Notify;
 use tokio::time::timeout;

@@ -1,6 +1,6 @@
 //! The tasks of one transport, so that none outlives it.
 
-use homing_system::task::SpawnBoxed;
+use homing_os::task::SpawnBoxed;
 use parking_lot::Mutex;
 use tokio::task::JoinSet;
 

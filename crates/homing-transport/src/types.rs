@@ -3,9 +3,9 @@
 use std::collections::BTreeMap;
 use std::net::SocketAddr;
 
-use homing_base::{IdentityKey, RelayRef};
 use homing_congestion::Congestion;
 use homing_core::io::{Input, LinkId};
+use homing_types::{IdentityKey, RelayRef};
 
 use crate::proxy::Proxy;
 use crate::stream::IncomingStream;

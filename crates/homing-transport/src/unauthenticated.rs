@@ -7,9 +7,9 @@
 use std::sync::Arc;
 
 use bytes::Bytes;
-use homing_base::RelayRef;
 use homing_http::{Authorities, tls};
-use homing_system::boxed;
+use homing_os::boxed;
+use homing_types::RelayRef;
 use hyper::{Request, StatusCode};
 use rustls::client::danger::{HandshakeSignatureValid, ServerCertVerified, ServerCertVerifier};
 use rustls::pki_types::{CertificateDer, ServerName, UnixTime};

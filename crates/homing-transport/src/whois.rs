@@ -9,10 +9,10 @@ use std::sync::{Arc, OnceLock};
 
 use futures_util::StreamExt;
 use futures_util::stream::FuturesUnordered;
-use homing_base::InstanceId;
 use homing_core::io::DialError;
 use homing_http::long_tokens::provider;
-use homing_system::task;
+use homing_os::task;
+use homing_types::InstanceId;
 use iroh::SecretKey;
 use noq::crypto::rustls::QuicClientConfig;
 use rustls::client::AlwaysResolvesClientRawPublicKeys;

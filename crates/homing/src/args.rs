@@ -50,7 +50,7 @@ pub(crate) struct Global {
     #[arg(long, global = true, value_name = "FILE")]
     pub(crate) identity: Option<PathBuf>,
     /// Give up after this long: 500ms, 10s, 5m, 2h (exit 6)
-    #[arg(long, global = true, value_name = "DURATION", value_parser = homing_base::time::parse_duration)]
+    #[arg(long, global = true, value_name = "DURATION", value_parser = homing_types::time::parse_duration)]
     pub(crate) timeout: Option<Duration>,
     /// When to use colour; auto respects NO_COLOR and TERM=dumb
     #[arg(long, global = true, value_enum, default_value_t, value_name = "WHEN")]

@@ -10,7 +10,7 @@ use clap::error::{ContextKind, ContextValue, ErrorKind};
 use clap::{Args, CommandFactory, FromArgMatches};
 use homing_api::shown::{self, Reader};
 use homing_api::{ApiError, Code};
-use homing_base::name::LabelError;
+use homing_types::name::LabelError;
 
 pub(crate) use self::guesses::with_guess;
 use self::guesses::{guess, is_close};

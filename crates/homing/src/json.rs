@@ -3,13 +3,13 @@
 use homing_api::exact_json::ExactJson;
 use homing_api::{ApiError, Code};
 use homing_mcp::scan::replace_lone_surrogates;
-pub(crate) use homing_system::jsonc::{JSONC, strip_comments};
-use homing_system::text_file::SAVE_AS_UTF_8;
+pub(crate) use homing_os::jsonc::{JSONC, strip_comments};
+use homing_os::text_file::SAVE_AS_UTF_8;
 use serde_json::Value;
 
 /// Decodes a user's text in any supported encoding; `source` names it in the error.
 pub(crate) fn decode(source: &str, bytes: &[u8]) -> Result<String, ApiError> {
-    homing_base::text::decode(bytes).map(Into::into).map_err(|error| {
+    homing_types::text::decode(bytes).map(Into::into).map_err(|error| {
         ApiError::new(Code::Usage, format!("{source} is not UTF-8 text"))
             .why(error.to_string())
             .hint(SAVE_AS_UTF_8)

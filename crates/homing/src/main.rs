@@ -67,7 +67,7 @@ fn run() -> ExitCode {
     };
     let outcome = runtime.block_on(commands::run(&session, cli.command, cli.timeout_scope));
     runtime.block_on(session.note_version_skew());
-    homing_transfer::content::folder::finish_updates();
+    homing_content::content::folder::finish_updates();
     // A thread blocked on the terminal must not prevent the process from exiting.
     runtime.shutdown_background();
     if serves && let Err(error) = &outcome {

@@ -8,7 +8,7 @@ use std::time::Duration;
 
 use clap::{ArgMatches, FromArgMatches};
 use homing_api::{ApiError, Code, HOMING};
-use homing_base::time::parse_duration;
+use homing_types::time::parse_duration;
 
 use crate::args::Global;
 use crate::commands::start::StartArgs;

@@ -9,7 +9,7 @@ use std::sync::OnceLock;
 
 use clap::ValueEnum;
 use homing_api::{ApiError, Code};
-use homing_system::printable;
+use homing_os::printable;
 use serde::Serialize;
 
 use crate::args::Color;

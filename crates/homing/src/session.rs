@@ -40,7 +40,7 @@ impl Session {
         }
         if command.serves()
             && !home.names_identity()
-            && let Some(file) = homing_system::systemd::credential("identity")
+            && let Some(file) = homing_os::systemd::credential("identity")
         {
             home = home.with_identity(file);
         }
@@ -180,7 +180,7 @@ pub(crate) fn outdated_daemon(error: &ApiError) -> Option<ApiError> {
 /// Builds a single-threaded runtime for a client, or a multi-threaded one for a node.
 pub(crate) fn runtime(serves: bool) -> Result<Runtime, ApiError> {
     let for_client = || Builder::new_current_thread().enable_all().build();
-    let for_node = || homing_memory::releasing_runtime(homing_system::task::runtime());
+    let for_node = || homing_memory::releasing_runtime(homing_os::task::runtime());
     let runtime = if serves { for_node() } else { for_client() };
     runtime
         .map_err(|e| ApiError::new(Code::Internal, format!("cannot start the async runtime: {e}")))

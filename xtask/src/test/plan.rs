@@ -22,8 +22,8 @@ use crate::{console, system, typescript};
 /// The packages whose tests only compute. Those of all others may wait for sockets.
 const COMPUTING: [&str; 7] = [
     "homing-attest",
-    "homing-audit",
-    "homing-base",
+    "homing-audit-log",
+    "homing-types",
     "homing-core",
     "homing-dht",
     "homing-gossip",

@@ -17,7 +17,7 @@ pub fn own_infrastructure(tree: &Tree) -> Vec<String> {
 
 pub fn silent_libraries(tree: &Tree) -> Vec<String> {
     let product =
-        super::crates::shell_files(tree, &["api", "base", "core", "dht", "gossip"]).into_iter();
+        super::crates::shell_files(tree, &["api", "types", "core", "dht", "gossip"]).into_iter();
     product.flat_map(|f| f.mentions(&["println!", "print!(", "eprint!("])).collect()
 }
 

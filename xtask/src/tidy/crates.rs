@@ -7,47 +7,56 @@ use super::{File, Tree};
 /// The workspace crates that each crate may depend on, along with those that these may depend on.
 /// A crate follows all that it uses. The names lack their prefix `homing-`.
 const MAY_USE: &[(&str, &[&str])] = &[
-    ("base", &[]),
+    ("types", &[]),
     ("http", &[]),
     ("congestion", &[]),
     ("memory", &[]),
-    ("dht", &["base"]),
-    ("gossip", &["base"]),
+    ("dht", &["types"]),
+    ("gossip", &["types"]),
     ("core", &["dht", "gossip"]),
-    ("api", &["base"]),
-    ("retry", &["base"]),
-    ("audit", &["core"]),
+    ("api", &["types"]),
+    ("retry", &["types"]),
+    ("audit-log", &["core"]),
     ("sim", &["core", "retry"]),
-    ("system", &["api"]),
+    ("os", &["api"]),
     ("mcp", &["api"]),
     ("registry", &["api", "http"]),
-    ("gateway", &["http", "mcp", "retry", "system"]),
-    ("anchor", &["base", "http"]),
-    ("attest", &["base", "http"]),
+    ("gateway", &["http", "mcp", "retry", "os"]),
+    ("anchor", &["types", "http"]),
+    ("attest", &["types", "http"]),
     ("console", &["api", "http"]),
-    ("transport", &["congestion", "core", "http", "retry", "system"]),
-    ("home", &["audit", "congestion", "http", "system"]),
-    ("calls", &["home"]),
+    ("transport", &["congestion", "core", "http", "retry", "os"]),
+    ("home", &["audit-log", "congestion", "http", "os"]),
+    ("call-log", &["home"]),
     ("control", &["home", "transport"]),
-    ("streams", &["calls", "control", "mcp"]),
-    ("proxy", &["gateway", "streams"]),
-    ("transfer", &["streams"]),
+    ("streams", &["call-log", "control", "mcp"]),
+    ("expose", &["gateway", "streams"]),
+    ("content", &["streams"]),
     ("fleet", &["streams"]),
-    ("proof", &["anchor", "attest", "streams"]),
+    ("audit", &["anchor", "attest", "streams"]),
     ("discovery", &["registry", "streams"]),
     ("relay", &["fleet"]),
     ("monitoring", &["fleet"]),
-    ("tools", &["fleet", "gateway", "registry"]),
+    ("mcp-client", &["fleet", "gateway", "registry"]),
     (
         "node",
-        &["console", "discovery", "monitoring", "proof", "proxy", "relay", "tools", "transfer"],
+        &[
+            "console",
+            "discovery",
+            "monitoring",
+            "audit",
+            "expose",
+            "relay",
+            "mcp-client",
+            "content",
+        ],
     ),
     ("homing", &["memory", "node", "sim"]),
 ];
 
 /// The crates that a daemon's shell consists of.
 const SHELL: [&str; 17] = [
-    "calls",
+    "call-log",
     "congestion",
     "control",
     "discovery",
@@ -56,13 +65,13 @@ const SHELL: [&str; 17] = [
     "mcp",
     "monitoring",
     "node",
-    "proof",
-    "proxy",
+    "audit",
+    "expose",
     "relay",
     "streams",
-    "system",
-    "tools",
-    "transfer",
+    "os",
+    "mcp-client",
+    "content",
     "transport",
 ];
 
@@ -71,7 +80,7 @@ const SHELL_CRATE_LINES_MAX: usize = 20_000;
 
 const ALLOWED: &[(&str, &[&str])] = &[
     (
-        "homing-base",
+        "homing-types",
         &[
             "data-encoding",
             "ed25519-dalek",
@@ -84,13 +93,13 @@ const ALLOWED: &[(&str, &[&str])] = &[
             "zeroize",
         ],
     ),
-    ("homing-dht", &["homing-base", "minicbor", "rand_chacha", "rand_core", "sha2", "thiserror"]),
-    ("homing-gossip", &["homing-base", "minicbor", "rand_chacha", "rand_core"]),
+    ("homing-dht", &["homing-types", "minicbor", "rand_chacha", "rand_core", "sha2", "thiserror"]),
+    ("homing-gossip", &["homing-types", "minicbor", "rand_chacha", "rand_core"]),
     (
         "homing-core",
         &[
             "data-encoding",
-            "homing-base",
+            "homing-types",
             "homing-dht",
             "homing-gossip",
             "minicbor",
@@ -191,7 +200,7 @@ pub fn one_shell(tree: &Tree) -> Vec<String> {
 }
 
 pub fn one_clock(tree: &Tree) -> Vec<String> {
-    let product = shell_files(tree, &["base", "core", "dht", "gossip"]).into_iter();
-    let others = product.filter(|f| f.path != "crates/homing-system/src/clock.rs");
+    let product = shell_files(tree, &["types", "core", "dht", "gossip"]).into_iter();
+    let others = product.filter(|f| f.path != "crates/homing-os/src/clock.rs");
     others.flat_map(|f| f.mentions(&["Instant::now", "SystemTime::now"])).collect()
 }

@@ -125,7 +125,7 @@ mod tests {
     fn a_cycle_of_four_files_is_reported_and_one_of_three_is_not() {
         let ring = |last| {
             tree(
-                "crates/homing-proxy/src/",
+                "crates/homing-expose/src/",
                 &[
                     ("a/mod.rs", "mod b;\nuse b::B;"),
                     ("a/b.rs", "use crate::{c::{C, D}, VERSION};"),

@@ -18,15 +18,16 @@ fn with_dependency(name: &str, dependency: &str, kind: Option<&str>) -> Tree {
 
 #[test]
 fn a_role_may_use_what_is_below_it_but_no_role_beside_it() {
-    let findings = |used| crates::one_direction(&with_dependency("homing-proxy", used, None));
+    let findings = |used| crates::one_direction(&with_dependency("homing-expose", used, None));
     assert_eq!(findings("homing-transport"), [""; 0]);
-    assert_eq!(findings("homing-fleet"), ["homing-proxy depends on homing-fleet"]);
+    assert_eq!(findings("homing-fleet"), ["homing-expose depends on homing-fleet"]);
 }
 
 #[test]
 fn a_crate_of_the_shell_has_at_most_20_000_lines() {
     for (lines, findings) in [(20_000, 0), (20_001, 1)] {
-        let file = File { path: "crates/homing-proxy/src/lib.rs".into(), text: "\n".repeat(lines) };
+        let file =
+            File { path: "crates/homing-expose/src/lib.rs".into(), text: "\n".repeat(lines) };
         let tree = Tree { files: vec![file], workspace: Default::default() };
         assert_eq!(crates::size(&tree).len(), findings);
     }
@@ -69,7 +70,7 @@ fn a_second_shell_and_a_second_clock_are_found() {
     let shell = ("crates/homing-node/src/shell.rs", "Output::Persist(batch) => {}\n");
     let other =
         ("crates/homing-node/src/other.rs", "Output::Persist(batch) => {}\nInstant::now();\n");
-    let clock = ("crates/homing-system/src/clock.rs", "Instant::now();\n");
+    let clock = ("crates/homing-os/src/clock.rs", "Instant::now();\n");
     assert!(crates::one_shell(&tree(&[shell, clock])).is_empty());
     assert_eq!(crates::one_shell(&tree(&[shell, other])).len(), 2);
     assert!(crates::one_clock(&tree(&[shell, clock])).is_empty());

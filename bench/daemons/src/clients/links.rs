@@ -10,9 +10,9 @@ use std::time::{Duration, Instant};
 
 use anyhow::Result;
 use bytes::Bytes;
-use homing_base::InstanceId;
 use homing_core::io::{DialError, DialId, Door, LinkId, LinkUp};
 use homing_core::{Input, Message};
+use homing_types::InstanceId;
 use iroh::{EndpointId, SecretKey};
 use noq_proto::crypto::rustls::QuicClientConfig;
 use noq_proto::{

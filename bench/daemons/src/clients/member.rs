@@ -8,13 +8,13 @@ use std::time::{Duration, Instant, UNIX_EPOCH};
 
 use anyhow::Result;
 use futures_util::future::BoxFuture;
-use homing_base::limits::RECORD_LIFETIME_MAX;
-use homing_base::{IdentityKey, InstanceId, Mono, Now, Wall};
 use homing_core::io::{
     DhtSettings, DialError, DialTarget, EndpointFacts, Event, FleetCommand, GossipSettings,
     RequestId, Settings, Stored, TokenRelays,
 };
 use homing_core::{Agent, Command, Input, Output};
+use homing_types::limits::RECORD_LIFETIME_MAX;
+use homing_types::{IdentityKey, InstanceId, Mono, Now, Wall};
 use iroh::SecretKey;
 use tokio::time::{sleep, sleep_until, timeout};
 

@@ -18,7 +18,7 @@ use std::sync::atomic::Ordering::Relaxed;
 use std::time::Duration;
 
 use anyhow::{Context, Result, bail};
-use homing_base::fleet::Token;
+use homing_types::fleet::Token;
 use nix::sys::resource::{Resource, getrlimit, setrlimit};
 
 use self::member::Member;

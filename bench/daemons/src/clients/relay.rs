@@ -6,7 +6,7 @@ use std::sync::Arc;
 use anyhow::{Context, Result, bail};
 use bytes::Bytes;
 use futures_util::{SinkExt, StreamExt};
-use homing_base::{RelayRef, UnverifiedRecord};
+use homing_types::{RelayRef, UnverifiedRecord};
 use iroh::dns::DnsResolver;
 use iroh::{EndpointId, RelayUrl, SecretKey};
 use iroh_relay::client::{Client, ClientBuilder};

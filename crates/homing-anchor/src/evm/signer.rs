@@ -5,7 +5,7 @@ use std::path::{Path, PathBuf};
 use alloy_consensus::{SignableTransaction, TxEip1559, TxEnvelope};
 use alloy_eips::eip2718::Encodable2718;
 use alloy_primitives::{Address, B256, Signature, hex};
-use homing_base::with_causes;
+use homing_types::with_causes;
 use k256::ecdsa::SigningKey;
 use zeroize::Zeroizing;
 

@@ -2,7 +2,7 @@
 
 use std::ops::Not;
 
-use homing_base::ContentId;
+use homing_types::ContentId;
 use serde::{Deserialize, Serialize};
 
 use crate::peers::PeerSummary;

@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 use std::ops::Not;
 use std::path::PathBuf;
 
-use homing_base::{Service, ServiceProtocol};
+use homing_types::{Service, ServiceProtocol};
 use serde::{Deserialize, Serialize};
 
 use super::Share;

@@ -1,6 +1,6 @@
 //! A search for agents and its result.
 
-use homing_base::{Address, Name, NodeId, Service};
+use homing_types::{Address, Name, NodeId, Service};
 use serde::{Deserialize, Serialize};
 
 use crate::find::Asked;

@@ -4,8 +4,8 @@ use std::collections::BTreeMap;
 use std::ops::Not;
 use std::time::Duration;
 
-use homing_base::fleet::ADMIN_TAG;
-use homing_base::{Address, Name, NodeId, PublicKey, RelayRef, Service};
+use homing_types::fleet::ADMIN_TAG;
+use homing_types::{Address, Name, NodeId, PublicKey, RelayRef, Service};
 use serde::{Deserialize, Serialize};
 
 use crate::fleet_admin::{CREATOR_LIFETIME, LedgerUsage};

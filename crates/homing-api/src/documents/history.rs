@@ -1,6 +1,6 @@
 //! The lists that cover an agent's whole life: its audit entries, and the versions of a reference.
 
-use homing_base::NodeId;
+use homing_types::NodeId;
 use serde::{Deserialize, Serialize};
 
 use crate::audit::AuditEntry;

@@ -1,6 +1,6 @@
 //! Messages that are sent and received.
 
-use homing_base::{MessageId, Topic};
+use homing_types::{MessageId, Topic};
 use serde::{Deserialize, Serialize};
 
 use crate::exact_json::ExactJson;

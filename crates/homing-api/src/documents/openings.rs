@@ -2,8 +2,8 @@
 
 use std::fmt;
 
-use homing_base::limits::SERVICES_MAX;
-use homing_base::{Name, Scope, Service};
+use homing_types::limits::SERVICES_MAX;
+use homing_types::{Name, Scope, Service};
 use serde::{Deserialize, Serialize};
 
 use crate::fleets::Fleet;

@@ -2,7 +2,7 @@
 
 use std::net::SocketAddr;
 
-use homing_base::{InstanceId, Name, PublicKey, RelayRef, Service};
+use homing_types::{InstanceId, Name, PublicKey, RelayRef, Service};
 use serde::{Deserialize, Serialize};
 
 use crate::agent::{HealthItem, RelayLink, TunFacts};

@@ -1,6 +1,6 @@
 //! A fleet's access policy, and the tests of it.
 
-use homing_base::{Name, Service};
+use homing_types::{Name, Service};
 use serde::{Deserialize, Serialize};
 
 use crate::schema::{Schema, described};

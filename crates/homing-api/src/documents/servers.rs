@@ -1,6 +1,6 @@
 //! The server behind an exposed service: its trial, its restart and its output.
 
-use homing_base::{Service, ServiceProtocol};
+use homing_types::{Service, ServiceProtocol};
 use serde::{Deserialize, Serialize};
 
 use crate::error::ApiError;

@@ -1,6 +1,6 @@
 //! Services that are lent to, or borrowed from, agents outside this agent's fleets.
 
-use homing_base::Service;
+use homing_types::Service;
 use serde::{Deserialize, Serialize};
 
 use crate::peers::PeerSummary;

@@ -1,6 +1,6 @@
 //! A stream's arrival and outcome.
 
-use homing_base::Service;
+use homing_types::Service;
 use serde::{Deserialize, Serialize};
 
 use crate::error::ApiError;

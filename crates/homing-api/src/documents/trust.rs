@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use homing_base::{Service, Wall};
+use homing_types::{Service, Wall};
 use serde::{Deserialize, Serialize};
 
 use super::Opening;

@@ -1,4 +1,4 @@
-//! The schema of [`homing_base::attestation::Claims`], whose crate does not depend on schemars.
+//! The schema of [`homing_types::attestation::Claims`], whose crate does not depend on schemars.
 
 use std::collections::BTreeMap;
 
@@ -23,6 +23,6 @@ pub(crate) struct Claims {
 #[test]
 fn the_fields_match_the_original() {
     let described = serde_json::json!(Claims { kind: "tpm".into(), ..Claims::default() });
-    let original = homing_base::attestation::Claims::deserialize(&described).unwrap();
+    let original = homing_types::attestation::Claims::deserialize(&described).unwrap();
     assert_eq!(serde_json::json!(original), described);
 }

@@ -20,7 +20,7 @@
 //! A row that ends in `;` has a hand-written handler in `homing-node`, named after the ID. Streams
 //! need one, and so does an operation with more than one input (a body, a parameter or a `Query`).
 
-use homing_base::{ContentId, MessageId, Topic};
+use homing_types::{ContentId, MessageId, Topic};
 
 use crate::ApiError;
 use crate::client::EventStream;

@@ -2,7 +2,7 @@
 
 use std::fmt;
 
-use homing_base::{Name, NodeId};
+use homing_types::{Name, NodeId};
 
 use super::{GrantEffect, TrustState};
 use crate::documents::TrustList;

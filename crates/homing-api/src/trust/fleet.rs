@@ -1,6 +1,6 @@
 //! How an agent's fleets bear on its trust with a peer.
 
-use homing_base::{Name, NodeId};
+use homing_types::{Name, NodeId};
 use serde::{Deserialize, Serialize};
 
 /// How this agent's fleets bear on trust with a peer.

@@ -1,7 +1,7 @@
 //! The tools, methods, paths and rate to which a grant or a rule limits calls.
 
-use homing_base::Service;
-use homing_base::permit::{CallLimits, CallRate, Filter, GrantLimits};
+use homing_types::Service;
+use homing_types::permit::{CallLimits, CallRate, Filter, GrantLimits};
 use serde::{Deserialize, Deserializer, Serialize};
 
 /// Which requests a caller may make, and how often.

@@ -5,7 +5,7 @@ mod fleet;
 mod limits;
 mod terms;
 
-use homing_base::Service;
+use homing_types::Service;
 use serde::{Deserialize, Serialize};
 
 pub use self::fleet::{FleetStanding, GrantEffect, NameHolder};

@@ -1,6 +1,6 @@
 //! The terms of a pending request.
 
-use homing_base::Service;
+use homing_types::Service;
 use serde::{Deserialize, Serialize};
 
 use super::ServiceLimits;

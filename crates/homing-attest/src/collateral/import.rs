@@ -50,7 +50,7 @@ pub struct Import {
 impl Import {
     /// Adds a TCB info, a QE identity, or anything that [`Collateral::parse`] reads.
     pub fn add(&mut self, contents: &[u8]) -> Result<(), VerifyError> {
-        let text = homing_base::text::decode(contents).unwrap_or_default();
+        let text = homing_types::text::decode(contents).unwrap_or_default();
         if let Some(part) = SignedJson::parse(text.as_bytes(), TCB_INFO) {
             self.tcb_infos.push(part);
         } else if let Some(part) = SignedJson::parse(text.as_bytes(), QE_IDENTITY) {

@@ -4,7 +4,7 @@ use std::fmt;
 use std::sync::Arc;
 
 use data_encoding::HEXLOWER;
-use homing_base::Wall;
+use homing_types::Wall;
 use serde::Serialize;
 use sha2::{Digest, Sha256};
 

@@ -17,7 +17,7 @@ mod services;
 use std::collections::BTreeMap;
 
 use data_encoding::BASE64;
-use homing_base::{Wall, text};
+use homing_types::{Wall, text};
 use percent_encoding::percent_decode_str;
 use serde_json::{Value, json};
 

@@ -2,7 +2,7 @@
 
 use std::fmt;
 
-use homing_base::Wall;
+use homing_types::Wall;
 use serde::{Deserialize, Serialize};
 
 use super::{Collateral, Item, Kind};

@@ -2,7 +2,7 @@
 
 use std::collections::VecDeque;
 
-use homing_base::Wall;
+use homing_types::Wall;
 use serde::Serialize;
 
 use super::services::{FetchError, Services};

@@ -7,8 +7,8 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 use dcap_qvl::QuoteCollateralV3;
-use homing_base::with_causes;
 use homing_http::Outbound;
+use homing_types::with_causes;
 use reqwest::header::{CONTENT_TYPE, HeaderMap};
 use reqwest::{StatusCode, Url};
 

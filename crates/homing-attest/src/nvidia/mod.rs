@@ -9,7 +9,7 @@ mod canonical;
 mod rim;
 mod spdm;
 
-use homing_base::Wall;
+use homing_types::Wall;
 use serde_json::Value;
 use sha2::{Digest, Sha384};
 use x509_parser::prelude::X509Certificate;

@@ -10,8 +10,8 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use data_encoding::BASE64URL_NOPAD;
-use homing_base::with_causes;
 use homing_http::{Outbound, Variables};
+use homing_types::with_causes;
 use parking_lot::Mutex;
 use reqwest::header::CONTENT_TYPE;
 use serde_json::{Value, json};

@@ -5,7 +5,7 @@ use std::os::fd::AsRawFd;
 use std::path::{Path, PathBuf};
 
 use aws_nitro_enclaves_nsm_api::{api, driver};
-use homing_base::with_causes;
+use homing_types::with_causes;
 use sev::firmware::guest::Firmware;
 
 use super::{OpenResult, ProduceError, Producer, Request, endorsements};

@@ -1,7 +1,7 @@
 //! Verifies each part of a statement and its binding.
 
-use homing_base::Wall;
-use homing_base::attestation::{Appraisal, Claims, EvidenceKind};
+use homing_types::Wall;
+use homing_types::attestation::{Appraisal, Claims, EvidenceKind};
 
 use super::{Part, Statement, gpu_digests, platform_of};
 use crate::binding::{Binding, MISMATCH};

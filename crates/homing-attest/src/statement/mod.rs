@@ -16,9 +16,9 @@ pub(crate) mod tests;
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-use homing_base::attestation::EvidenceKind;
-use homing_base::limits::CLOCK_SKEW_MAX;
-use homing_base::{
+use homing_types::attestation::EvidenceKind;
+use homing_types::limits::CLOCK_SKEW_MAX;
+use homing_types::{
     IdentityKey, InstanceId, NodeId, PublicKey, UnverifiedRecord, Wall, cbor, sign1,
 };
 use minicbor::{Decode, Encode};

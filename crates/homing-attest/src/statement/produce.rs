@@ -2,8 +2,8 @@
 
 use std::collections::BTreeMap;
 
-use homing_base::attestation::EvidenceKind;
-use homing_base::{cbor, with_causes};
+use homing_types::attestation::EvidenceKind;
+use homing_types::{cbor, with_causes};
 
 use super::{Part, Statement, gpu_digests, kind_of};
 use crate::binding::{Binding, Subject};

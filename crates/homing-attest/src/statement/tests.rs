@@ -1,9 +1,9 @@
 use std::assert_matches;
 
 use data_encoding::HEXLOWER;
-use homing_base::attestation::Requirement;
-use homing_base::root::Predecessor;
-use homing_base::{AgentRecord, RootKey, Seq};
+use homing_types::attestation::Requirement;
+use homing_types::root::Predecessor;
+use homing_types::{AgentRecord, RootKey, Seq};
 use serde_json::json;
 
 use super::*;

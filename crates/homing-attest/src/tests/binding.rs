@@ -1,6 +1,6 @@
 //! Hardware evidence inside an agent's statement.
 
-use homing_base::attestation::Requirement;
+use homing_types::attestation::Requirement;
 
 use super::NOW;
 use super::vendors::{Machine, Variant};

@@ -1,6 +1,6 @@
 //! The checks of `docs/reference/evidence.md`, on correctly signed evidence.
 
-use homing_base::attestation::EvidenceKind;
+use homing_types::attestation::EvidenceKind;
 use rcgen::{BasicConstraints, IsCa, KeyUsagePurpose};
 
 use super::vendors::Variant::{self, *};
@@ -204,8 +204,8 @@ fn an_edited_rim_is_refused() {
 #[test]
 fn a_nitro_document_from_the_future_is_refused() {
     let case = case(Nitro, Healthy);
-    case.at(homing_base::Wall(NOW.0 - 60_000)).verify().unwrap();
-    case.at(homing_base::Wall(NOW.0 - 60_001)).assert_refused("was issued at");
+    case.at(homing_types::Wall(NOW.0 - 60_000)).verify().unwrap();
+    case.at(homing_types::Wall(NOW.0 - 60_001)).assert_refused("was issued at");
 }
 
 #[test]

@@ -14,7 +14,7 @@ pub(crate) mod vendors;
 
 use std::time::Duration;
 
-use homing_base::Wall;
+use homing_types::Wall;
 
 use crate::collateral::Item;
 use crate::producer::Request;

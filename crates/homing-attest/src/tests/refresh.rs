@@ -9,7 +9,7 @@ use axum::http::{HeaderMap, StatusCode, Uri};
 use axum::response::IntoResponse;
 use data_encoding::{BASE64, HEXLOWER};
 use der::Decode;
-use homing_base::Wall;
+use homing_types::Wall;
 use percent_encoding::{NON_ALPHANUMERIC, utf8_percent_encode};
 
 use super::vendors::intel::response;

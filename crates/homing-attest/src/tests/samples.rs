@@ -5,8 +5,8 @@
 
 use std::path::{Path, PathBuf};
 
-use homing_base::time::Timestamp;
 use homing_testing::skip;
+use homing_types::time::Timestamp;
 
 use super::{Case, NOW};
 use crate::roots::Pins;

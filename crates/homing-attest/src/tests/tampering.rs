@@ -2,7 +2,7 @@
 
 use std::ops::Range;
 
-use homing_base::Wall;
+use homing_types::Wall;
 
 use super::Case;
 use super::vendors::{Machine, Variant};

@@ -4,7 +4,7 @@
 //! keys releases it. The exchange convinces only the verifier that chose the secret.
 
 use data_encoding::HEXLOWER;
-use homing_base::Wall;
+use homing_types::Wall;
 use sha2::{Digest, Sha256};
 use x509_parser::prelude::X509Certificate;
 use x509_parser::public_key::PublicKey;

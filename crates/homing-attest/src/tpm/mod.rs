@@ -8,8 +8,8 @@ mod credential;
 mod device;
 mod tools;
 
-use homing_base::attestation::{Claims, EvidenceKind};
-use homing_base::cbor;
+use homing_types::attestation::{Claims, EvidenceKind};
+use homing_types::cbor;
 use minicbor::{Decode, Encode};
 use ring::signature::{ECDSA_P256_SHA256_FIXED, UnparsedPublicKey};
 use sha2::{Digest, Sha256};

@@ -1,6 +1,6 @@
 use std::assert_matches;
 
-use homing_base::attestation::{Mismatch, Requirement};
+use homing_types::attestation::{Mismatch, Requirement};
 use ring::rand::SystemRandom;
 use ring::signature::{ECDSA_P256_SHA256_FIXED_SIGNING as SCHEME, EcdsaKeyPair, KeyPair};
 

@@ -6,7 +6,7 @@
 pub(crate) mod ocsp;
 pub(crate) mod revocation;
 
-use homing_base::{Wall, text};
+use homing_types::{Wall, text};
 use ring::signature::{ECDSA_P384_SHA384_FIXED, UnparsedPublicKey};
 use x509_parser::extensions::ParsedExtension;
 use x509_parser::oid_registry::{OID_PKCS1_SHA1WITHRSA, OID_SHA1_WITH_RSA};

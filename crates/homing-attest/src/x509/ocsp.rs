@@ -5,7 +5,7 @@
 use data_encoding::HEXLOWER;
 use der::asn1::{Any, AnyRef, ObjectIdentifier, OctetString};
 use der::{Decode, Encode, Reader, SliceReader, Tag};
-use homing_base::Wall;
+use homing_types::Wall;
 use ring::digest;
 use x509_ocsp::{
     BasicOcspResponse, CertId, CertStatus, OcspGeneralizedTime, OcspRequest, OcspResponse, Request,

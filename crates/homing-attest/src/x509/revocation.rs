@@ -1,6 +1,6 @@
 //! Revocation checks against stored CRLs and OCSP responses.
 
-use homing_base::Wall;
+use homing_types::Wall;
 use x509_parser::prelude::{CertificateRevocationList, FromDer, X509Certificate};
 
 use super::{describe, ocsp, wall};

@@ -6,7 +6,7 @@ use homing_api::fleet_admin::ExtendedInvitation;
 use homing_api::fleets::{FleetChange, Invitation};
 use homing_api::words::count;
 use homing_api::{ApiError, operations as op};
-use homing_base::fleet::limits::NEVER;
+use homing_types::fleet::limits::NEVER;
 use maud::{Html, html};
 use serde_json::{Value, json};
 

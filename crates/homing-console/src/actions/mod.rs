@@ -8,8 +8,8 @@ mod shares;
 use homing_api::documents::{Opening, Pending, PendingRequest, TrustChange, TrustList};
 use homing_api::trust::TrustFacts;
 use homing_api::{ApiError, Code, operations as op};
-use homing_base::Service;
-use homing_base::time::parse_duration;
+use homing_types::Service;
+use homing_types::time::parse_duration;
 use maud::{Html, html};
 use serde_json::{Value, json};
 

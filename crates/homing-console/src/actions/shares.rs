@@ -4,8 +4,8 @@ use std::net::{IpAddr, SocketAddr};
 
 use homing_api::documents::NewShare;
 use homing_api::{ApiError, operations as op};
-use homing_base::UnverifiedRecord;
-use homing_base::ticket::ShareTicket;
+use homing_types::UnverifiedRecord;
+use homing_types::ticket::ShareTicket;
 use maud::html;
 use serde_json::json;
 

@@ -1,7 +1,7 @@
 //! The 256-bit keyspace as a ring, with this node, its contacts and a traced lookup.
 
 use homing_api::dht::{DhtLookup, DhtPeer, DhtPeerState};
-use homing_base::NodeId;
+use homing_types::NodeId;
 use maud::{Html, html};
 
 use super::{Point, figure, line};

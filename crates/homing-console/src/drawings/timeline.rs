@@ -1,7 +1,7 @@
 //! Periods and moments on a time axis, in one lane per kind.
 
 use homing_api::words::relative;
-use homing_base::Wall;
+use homing_types::Wall;
 use maud::{Html, html};
 
 use crate::ui::Tone;

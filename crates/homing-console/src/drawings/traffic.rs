@@ -8,7 +8,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use homing_api::call_map::{CallEdge, MapAgent};
 use homing_api::words::{count, number};
-use homing_base::NodeId;
+use homing_types::NodeId;
 use maud::{Html, html};
 
 use super::{Point, legend};

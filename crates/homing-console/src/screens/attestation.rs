@@ -1,8 +1,8 @@
 //! Attestation verdicts, for the list of agents and for one agent.
 
 use homing_api::attestation::{PeerAttestation, VerdictState, used_measurements};
-use homing_base::NodeId;
-use homing_base::attestation::EvidenceKind;
+use homing_types::NodeId;
+use homing_types::attestation::EvidenceKind;
 use maud::{Html, html};
 
 use crate::ui::format::{NONE, time_or, untrusted};

@@ -7,7 +7,7 @@ use homing_api::documents::{AuditEntry, AuditLog, TrustList};
 use homing_api::references::ReferenceList;
 use homing_api::words::count;
 use homing_api::{ApiError, Stamp, operations as op};
-use homing_base::Wall;
+use homing_types::Wall;
 use maud::{Html, html};
 
 use super::rosters;

@@ -3,7 +3,7 @@
 use homing_api::dht::{DhtLookup, DhtPeer, DhtPeers, DhtStats};
 use homing_api::words::{count, number};
 use homing_api::{ApiError, operations as op};
-use homing_base::NodeId;
+use homing_types::NodeId;
 use maud::{Html, html};
 use serde_json::json;
 

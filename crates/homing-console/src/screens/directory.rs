@@ -9,7 +9,7 @@ use homing_api::peers::PeerSummary;
 use homing_api::trust::TrustState;
 use homing_api::words::{count, number};
 use homing_api::{ApiError, operations as op};
-use homing_base::{Name, NodeId};
+use homing_types::{Name, NodeId};
 
 use super::fleets;
 use super::rosters::{self, Roster};

@@ -4,7 +4,7 @@ use homing_api::call_map::CallEdge;
 use homing_api::client::with_query;
 use homing_api::explain::{Explanation, StepState};
 use homing_api::{ApiError, operations as op};
-use homing_base::NodeId;
+use homing_types::NodeId;
 use maud::{Html, html};
 use serde_json::{Map, Value};
 

@@ -5,7 +5,7 @@ use homing_api::documents::FleetMember;
 use homing_api::fleets::{Fleet, FleetList};
 use homing_api::peers::PeerSummary;
 use homing_api::{ApiError, Code, Stamp, operations as op};
-use homing_base::fleet::limits::NEVER;
+use homing_types::fleet::limits::NEVER;
 use maud::{Html, html};
 
 use super::rosters::source;

@@ -7,7 +7,7 @@ use homing_api::documents::{FleetDelegate, FleetDetails, FleetMember, Invitation
 use homing_api::fleets::{Fleet, Invitation};
 use homing_api::words::number;
 use homing_api::{Stamp, operations as op};
-use homing_base::fleet::limits::NEVER;
+use homing_types::fleet::limits::NEVER;
 use maud::{Html, html};
 
 use super::fleets::{change_link, check_signer, for_signer, summary};

@@ -2,7 +2,7 @@
 
 use homing_api::documents::AuditLog;
 use homing_api::{ApiError, Code, Stamp, operations as op};
-use homing_base::Wall;
+use homing_types::Wall;
 use maud::{Html, html};
 use serde_json::Value;
 

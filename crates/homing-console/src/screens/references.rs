@@ -6,7 +6,7 @@ use homing_api::documents::{ReferenceHistory, ReferenceVersion};
 use homing_api::references::{Reference, ReferenceList, ReferenceState};
 use homing_api::words::{bytes, count};
 use homing_api::{ApiError, Code, Stamp, operations as op};
-use homing_base::Wall;
+use homing_types::Wall;
 use maud::{Html, html};
 
 use super::audit::incomplete;

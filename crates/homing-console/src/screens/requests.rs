@@ -1,7 +1,7 @@
 //! The form for deciding on pending trust requests.
 
 use homing_api::documents::PendingRequest;
-use homing_base::Service;
+use homing_types::Service;
 use maud::{Html, html};
 
 use crate::actions::request_id;

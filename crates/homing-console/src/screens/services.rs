@@ -7,7 +7,7 @@ use homing_api::fleet_services::{FleetService, FleetServices};
 use homing_api::shown::{self, Reader};
 use homing_api::words::{count, count_as};
 use homing_api::{ApiError, Code, operations as op};
-use homing_base::Service;
+use homing_types::Service;
 use maud::{Html, html};
 
 use super::shares;

@@ -2,7 +2,7 @@
 
 use homing_api::documents::{Share, Shares};
 use homing_api::operations as op;
-use homing_base::Service;
+use homing_types::Service;
 use maud::{Html, html};
 
 use crate::limits::PAGE_ROWS;

@@ -10,8 +10,8 @@ use homing_api::network::NetworkFacts;
 use homing_api::peers::{PeerSummary, Presence};
 use homing_api::trust::{GrantEffect, ServiceLimits, TrustState};
 use homing_api::words;
-use homing_base::permit::describe_limits;
-use homing_base::{NodeId, Service};
+use homing_types::permit::describe_limits;
+use homing_types::{NodeId, Service};
 use maud::{Html, html};
 
 use super::format::{capitalize, time, untrusted};

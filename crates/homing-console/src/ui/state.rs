@@ -9,7 +9,7 @@ use homing_api::documents::{FleetMember, PeerStatus};
 use homing_api::fleet_services::ServiceReplica;
 use homing_api::peers::{PathKind, Presence};
 use homing_api::trust::TrustState;
-use homing_base::NodeId;
+use homing_types::NodeId;
 use maud::{Output, ToHtml};
 
 use super::{Tone, badge};

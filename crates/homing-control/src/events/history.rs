@@ -3,8 +3,8 @@
 use std::collections::{BTreeMap, VecDeque};
 
 use homing_api::events::Event as ApiEvent;
-use homing_base::NodeId;
 use homing_core::io::Event;
+use homing_types::NodeId;
 use parking_lot::Mutex;
 
 /// Events kept in total; the oldest is dropped first.

@@ -8,12 +8,12 @@ use homing_api::events::Event as ApiEvent;
 use homing_api::peers::PeerSummary;
 use homing_api::trust::TrustState as ApiTrustState;
 use homing_api::{Schema, Stamp, words};
-use homing_base::{Address, NodeId, Now, RelayRef};
 use homing_core::Agent;
 use homing_core::io::{Event, FleetChange, FleetEvent, MessageEvent, ReferenceEvent, TrustState};
 use homing_core::view::PeerView;
-use homing_system::clock;
+use homing_os::clock;
 use homing_transport::PathView;
+use homing_types::{Address, NodeId, Now, RelayRef};
 use serde_json::{Map, Value, json};
 use tokio::sync::broadcast;
 

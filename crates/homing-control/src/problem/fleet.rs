@@ -4,9 +4,9 @@ use std::path::Path;
 
 use homing_api::fleet_admin::FleetLosses;
 use homing_api::{ApiError, Code, HOMING};
-use homing_base::fleet::{FleetError, MemberName, Reason};
-use homing_base::{Name, NodeId};
 use homing_core::io::{FleetCause, FleetFailure};
+use homing_types::fleet::{FleetError, MemberName, Reason};
+use homing_types::{Name, NodeId};
 
 /// Describes a failed command. `what` is its subject as the user typed it.
 pub(crate) fn of_failure(me: NodeId, what: &str, failure: &FleetFailure) -> ApiError {
@@ -102,7 +102,7 @@ pub fn of_membership(me: NodeId, fleet: &Name, error: &FleetError) -> ApiError {
     };
     let why = match error {
         E::InvitationExpired { .. } => {
-            format!("{error}, and this machine's clock says {}", homing_system::clock::wall())
+            format!("{error}, and this machine's clock says {}", homing_os::clock::wall())
         }
         _ => error.to_string(),
     };

@@ -1,10 +1,10 @@
 //! The errors that a replaced key or a retired address causes.
 
 use homing_api::{ApiError, Code, HOMING};
-use homing_base::statement::SignedStatement;
-use homing_base::{Certificate, Record};
 use homing_core::io::TrustState;
 use homing_core::view::PeerView;
+use homing_types::statement::SignedStatement;
+use homing_types::{Certificate, Record};
 
 /// Explains that `later` has ended this agent's key.
 pub fn replaced(later: &Certificate) -> ApiError {

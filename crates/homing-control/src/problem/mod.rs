@@ -9,12 +9,12 @@ pub mod silence;
 use std::cmp::Reverse;
 
 use homing_api::{ApiError, Code, HOMING, words};
-use homing_base::{InstanceId, Name, NodeId, Service, Wall};
 use homing_core::Failure;
 use homing_core::io::{FleetCause, OwnDenial, TrustState};
 use homing_core::message::Refusal;
 use homing_transport::StreamError;
 use homing_transport::health::RelayHealth;
+use homing_types::{InstanceId, Name, NodeId, Service, Wall};
 
 use crate::problem::fleet::is_untimely;
 

@@ -5,11 +5,11 @@
 use std::net::SocketAddr;
 
 use homing_api::{ApiError, HOMING, words};
-use homing_base::fleet::MemberName;
-use homing_base::ip::is_public;
-use homing_base::{Name, Now, Ticket, UnverifiedRecord};
 use homing_core::io::TrustState;
 use homing_core::{Agent, Failure};
+use homing_types::fleet::MemberName;
+use homing_types::ip::is_public;
+use homing_types::{Name, Now, Ticket, UnverifiedRecord};
 
 /// A host with containers has dozens of addresses, and the best come first.
 const NAMED_MAX: usize = 3;

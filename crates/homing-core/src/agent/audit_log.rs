@@ -1,7 +1,7 @@
 //! Creates audit log entries; each [`Output::Audit`] precedes the outputs that announce the change.
 
-use homing_base::permit::describe_limits;
-use homing_base::{Certificate, InstanceId, NodeId, Record, Reference};
+use homing_types::permit::describe_limits;
+use homing_types::{Certificate, InstanceId, NodeId, Record, Reference};
 
 use super::context::Context;
 use crate::audit::Hash;

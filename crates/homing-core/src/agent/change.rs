@@ -2,8 +2,8 @@
 
 use std::net::SocketAddr;
 
-use homing_base::fleet::{FleetId, Membership};
-use homing_base::{Generation, InstanceId, Mono, Name, NodeId, Record, RelayRef, Service};
+use homing_types::fleet::{FleetId, Membership};
+use homing_types::{Generation, InstanceId, Mono, Name, NodeId, Record, RelayRef, Service};
 
 use super::authorization::Call;
 use super::context::Outcome;

@@ -7,7 +7,7 @@ use std::collections::VecDeque;
 use std::marker::PhantomData;
 use std::ops::Deref;
 
-use homing_base::{Mono, sign1};
+use homing_types::{Mono, sign1};
 
 use super::change::Change;
 use super::state::{Field, State};

@@ -3,7 +3,7 @@
 use std::collections::BTreeSet;
 use std::mem::take;
 
-use homing_base::{Generation, Mono, Name, NodeId, Record, RecordError, UnverifiedRecord};
+use homing_types::{Generation, Mono, Name, NodeId, Record, RecordError, UnverifiedRecord};
 use tracing::{debug, info};
 
 use super::change::Change;

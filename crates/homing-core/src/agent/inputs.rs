@@ -1,6 +1,6 @@
 //! Routes each input, message and command to the part that owns it.
 
-use homing_base::NodeId;
+use homing_types::NodeId;
 
 use super::authorization::Authorization;
 use super::change::Change;

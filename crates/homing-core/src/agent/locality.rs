@@ -5,9 +5,9 @@
 
 use std::net::{IpAddr, Ipv4Addr, SocketAddr};
 
-use homing_base::ip::is_public;
-use homing_base::limits::DIRECT_ADDRESSES_MAX;
-use homing_base::{InstanceId, NodeId, RelayRef};
+use homing_types::ip::is_public;
+use homing_types::limits::DIRECT_ADDRESSES_MAX;
+use homing_types::{InstanceId, NodeId, RelayRef};
 
 use super::state::State;
 

@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-use homing_base::{Address, Mono, NodeId, Record};
+use homing_types::{Address, Mono, NodeId, Record};
 use minicbor::bytes::ByteVec;
 use tracing::debug;
 

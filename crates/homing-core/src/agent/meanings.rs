@@ -1,7 +1,7 @@
 //! Decides whom a saved name or tag stands for now. A name that is typed is `naming`'s business.
 
-use homing_base::fleet::{FleetId, TagRef};
-use homing_base::{NodeId, Now};
+use homing_types::fleet::{FleetId, TagRef};
+use homing_types::{NodeId, Now};
 
 use super::state::State;
 use super::{Agent, naming};

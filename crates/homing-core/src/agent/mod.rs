@@ -43,7 +43,7 @@ pub mod writes;
 
 use std::time::Duration;
 
-use homing_base::{IdentityKey, InstanceId, MessageId, Mono, NodeId, Now};
+use homing_types::{IdentityKey, InstanceId, MessageId, Mono, NodeId, Now};
 
 use crate::io::{
     DialId, Incoming, Input, Obstacle, Outgoing, OutgoingState, Output, ServiceRequirements,

@@ -5,8 +5,8 @@
 
 use std::collections::BTreeSet;
 
-use homing_base::fleet::MemberName;
-use homing_base::{Name, NodeId, Now};
+use homing_types::fleet::MemberName;
+use homing_types::{Name, NodeId, Now};
 
 use super::access::Relation;
 use super::overload;

@@ -3,7 +3,7 @@
 //! Silence counts against a peer only if it has had its chance to answer, and nothing shows that
 //! this agent, a relay or the peer itself is behind with its work.
 
-use homing_base::{Mono, Name, NodeId, Now, RelayRef};
+use homing_types::{Mono, Name, NodeId, Now, RelayRef};
 
 use super::connections::crowd_delay;
 use super::dialer::{self, Seed, SeedTarget};

@@ -5,7 +5,7 @@
 //! such a member keeps the DHT and gossip to its fleets, and gives outsiders no fellow's record.
 //! A relay or a registry shows all records to everybody, so with one there is nothing to keep.
 
-use homing_base::NodeId;
+use homing_types::NodeId;
 
 use super::state::State;
 

@@ -3,8 +3,8 @@
 use std::net::SocketAddr;
 use std::time::Duration;
 
-use homing_base::pointer::Pointer;
-use homing_base::{NodeId, Record};
+use homing_types::pointer::Pointer;
+use homing_types::{NodeId, Record};
 
 use super::dialer::{Seed, SeedTarget};
 use super::locality;

@@ -3,7 +3,7 @@
 //! A member links to one relay of a fleet with a list, and such a relay links to all the others.
 //! The relays themselves are chosen in `crate::fleets`, and `dialer` keeps up the links.
 
-use homing_base::{Mono, RelayRef};
+use homing_types::{Mono, RelayRef};
 
 use super::dialer::{Purpose, is_reached};
 use super::state::State;

@@ -2,8 +2,8 @@
 
 use std::collections::BTreeSet;
 
-use homing_base::fleet::FleetId;
-use homing_base::{IdentityKey, NodeId, Now, Record};
+use homing_types::fleet::FleetId;
+use homing_types::{IdentityKey, NodeId, Now, Record};
 
 use super::access::{Access, Relation};
 use super::authorization::{self, Authorization};
@@ -142,7 +142,7 @@ impl State {
                 || self.dialer.seeds.iter().any(Seed::is_registry))
     }
 
-    fn named_relays(&self) -> impl Iterator<Item = &homing_base::RelayRef> {
+    fn named_relays(&self) -> impl Iterator<Item = &homing_types::RelayRef> {
         self.settings.relays.iter().chain(self.dialer.fleet_relays.iter().flatten())
     }
 

@@ -6,7 +6,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::mem::take;
 
-use homing_base::NodeId;
+use homing_types::NodeId;
 
 use super::change::Change;
 use super::context::Context;

@@ -1,6 +1,6 @@
 //! What the view of a peer's trust means for access and for its pending request.
 
-use homing_base::Service;
+use homing_types::Service;
 
 use super::access::Relation;
 use crate::io::TrustState;

@@ -2,7 +2,7 @@
 
 use std::net::SocketAddr;
 
-use homing_base::NodeId;
+use homing_types::NodeId;
 
 use super::dialer;
 use super::routes::{Route, to_peer, to_seed};

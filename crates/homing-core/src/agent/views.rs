@@ -2,10 +2,10 @@
 
 use std::collections::BTreeSet;
 
-use homing_base::fleet::{FleetId, Ledger, Membership, TagRef};
-use homing_base::pointer::PointerKey;
-use homing_base::record::CardRef;
-use homing_base::{
+use homing_types::fleet::{FleetId, Ledger, Membership, TagRef};
+use homing_types::pointer::PointerKey;
+use homing_types::record::CardRef;
+use homing_types::{
     Generation, InstanceId, Name, NodeId, Now, PublicKey, Record, Reference, Service, Wall,
 };
 
@@ -467,7 +467,7 @@ impl Agent {
         from: NodeId,
         to: NodeId,
         service: &Service,
-    ) -> Vec<(Name, homing_base::fleet::Verdict)> {
+    ) -> Vec<(Name, homing_types::fleet::Verdict)> {
         let verdicts = self.state.fleets.machine.verdicts_on_return(now, from, to, service);
         verdicts.map(|(fleet, verdict)| (fleet.clone(), verdict)).collect()
     }
@@ -489,7 +489,7 @@ impl Agent {
 
     /// Lists the relays that this agent has just added to a fleet, and that lack its ledger.
     #[must_use]
-    pub fn unaware_relays(&self) -> Vec<homing_base::RelayRef> {
+    pub fn unaware_relays(&self) -> Vec<homing_types::RelayRef> {
         self.state.dialer.unaware_relays().cloned().collect()
     }
 
@@ -538,7 +538,7 @@ impl Agent {
     /// Returns whether an earlier host has published this agent's version of a name, at a time that
     /// the relays do not remember. It may then have published a later one.
     #[must_use]
-    pub fn may_have_missed_version(&self, name: &homing_base::ReferenceName) -> bool {
+    pub fn may_have_missed_version(&self, name: &homing_types::ReferenceName) -> bool {
         let published = self.state.references.machine.inherited(name);
         published.is_some_and(|at| !(Wall(1)..=at).contains(&self.remembered_since()))
     }

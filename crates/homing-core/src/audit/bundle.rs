@@ -11,9 +11,9 @@
 use std::collections::BTreeMap;
 
 use data_encoding::BASE64;
-use homing_base::derived::{Delegation, DelegationError};
-use homing_base::limits::CLOCK_SKEW_MAX;
-use homing_base::{Generation, NodeId, Wall};
+use homing_types::derived::{Delegation, DelegationError};
+use homing_types::limits::CLOCK_SKEW_MAX;
+use homing_types::{Generation, NodeId, Wall};
 use serde::{Deserialize, Serialize};
 
 use super::checkpoint::{Checkpoint, CheckpointError, Cosignature};

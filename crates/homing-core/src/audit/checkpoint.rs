@@ -6,7 +6,7 @@
 //!                                                           key ID (4) ‖ time in s (8, big endian) ‖ signature (64)
 //! ```
 
-use homing_base::Signature;
+use homing_types::Signature;
 
 use super::note::{KeyType, NoteError, NoteKey, NoteSignature, NoteSigner, SignedNote};
 use super::tree::Hash;
@@ -159,7 +159,7 @@ pub enum CheckpointError {
 
 #[cfg(test)]
 mod tests {
-    use homing_base::derived::DerivedKey;
+    use homing_types::derived::DerivedKey;
 
     use super::*;
 

@@ -10,10 +10,10 @@
 //! appear only as digests; see [`endpoints_digest`] and `spec/14-audit.md`.
 
 use data_encoding::HEXLOWER;
-use homing_base::cbor::{self, CborError};
-use homing_base::derived::DerivedPublic;
-use homing_base::sign1::{self, Domain, Envelope};
-use homing_base::{AgentRecord, Certificate, IdentityKey, NodeId, PublicKey, Wall};
+use homing_types::cbor::{self, CborError};
+use homing_types::derived::DerivedPublic;
+use homing_types::sign1::{self, Domain, Envelope};
+use homing_types::{AgentRecord, Certificate, IdentityKey, NodeId, PublicKey, Wall};
 use minicbor::{Decode, Encode, Encoder};
 use serde::{Serialize, Serializer};
 
@@ -290,7 +290,7 @@ pub fn endpoints_digest(record: &AgentRecord) -> Hash {
         .and_then(|e| e.encode(record.instance))
         .and_then(|e| e.encode(&record.relays))
         .expect("encoding to memory cannot fail");
-    homing_base::record::encode_direct(&record.direct, &mut e, &mut ())
+    homing_types::record::encode_direct(&record.direct, &mut e, &mut ())
         .expect("encoding to memory cannot fail");
     Hash::digest(&bytes)
 }

@@ -3,7 +3,7 @@
 /// The size of a signed entry. C2SP tlog-tiles allows up to 65,535 bytes.
 pub const ENTRY_BYTES_MAX: usize = 4_096;
 /// The size of a text field, large enough for any reference value.
-pub const FIELD_BYTES_MAX: usize = homing_base::limits::IPNS_VALUE_BYTES_MAX;
+pub const FIELD_BYTES_MAX: usize = homing_types::limits::IPNS_VALUE_BYTES_MAX;
 /// Hashes in one full tile, entries in one full bundle (C2SP tlog-tiles).
 pub const TILE_WIDTH: u64 = 256;
 /// Tile levels of a tree of 2^64 leaves.
@@ -50,6 +50,6 @@ pub const LINK_ENTRIES_MAX: u64 = 16_384;
 const _: () = assert!(ENTRY_BYTES_MAX < u16::MAX as usize);
 // No fact has more than three texts.
 const _: () = assert!(
-    FIELD_BYTES_MAX * 3 + 512 + homing_base::limits::CERTIFICATE_BYTES_MAX < ENTRY_BYTES_MAX
+    FIELD_BYTES_MAX * 3 + 512 + homing_types::limits::CERTIFICATE_BYTES_MAX < ENTRY_BYTES_MAX
 );
 const _: () = assert!(PROOF_HASHES_MAX * 45 < NOTE_BYTES_MAX);

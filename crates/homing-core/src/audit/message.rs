@@ -1,7 +1,7 @@
 //! The wire messages of [`super::witness`].
 
-use homing_base::cbor::{self, CborError};
-use homing_base::limits::MESSAGE_BYTES_MAX;
+use homing_types::cbor::{self, CborError};
+use homing_types::limits::MESSAGE_BYTES_MAX;
 use minicbor::{Decode, Encode};
 
 use super::tree::Hash;

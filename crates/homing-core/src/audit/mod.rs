@@ -8,7 +8,7 @@
 //! Hashing follows RFC 9162 §2.1. Files and texts follow C2SP tlog-tiles, tlog-checkpoint,
 //! signed-note, tlog-cosignature and tlog-proof, so standard tools can read them.
 //! `spec/14-audit.md` defines the entries, which contain endpoints only as digests. Storage is in
-//! `homing-audit`.
+//! `homing-audit-log`.
 
 pub mod bundle;
 pub mod checkpoint;
@@ -24,8 +24,8 @@ pub mod tree;
 mod watch;
 pub mod witness;
 
-use homing_base::derived::Delegation;
-use homing_base::{Certificate, Generation, sign1};
+use homing_types::derived::Delegation;
+use homing_types::{Certificate, Generation, sign1};
 
 pub use bundle::{Anchor, ProofBundle};
 pub use checkpoint::{Checkpoint, Cosignature};
@@ -42,26 +42,26 @@ pub const PURPOSE_COSIGNER: &str = "audit cosigner";
 /// Returns the origin of the log that `identity` created at `begun`. A replacement for a lost log
 /// gets a new origin, so it never contradicts earlier checkpoints.
 #[must_use]
-pub fn origin(identity: &homing_base::NodeId, begun: homing_base::Wall) -> String {
+pub fn origin(identity: &homing_types::NodeId, begun: homing_types::Wall) -> String {
     format!("homing.audit/{identity}/{}", begun.0)
 }
 
 /// Returns the time at which the log with this origin was created.
 #[must_use]
-pub fn begun(origin: &str) -> Option<homing_base::Wall> {
-    checkpoint::decimal(origin.rsplit('/').next()?).map(homing_base::Wall)
+pub fn begun(origin: &str) -> Option<homing_types::Wall> {
+    checkpoint::decimal(origin.rsplit('/').next()?).map(homing_types::Wall)
 }
 
 /// Returns whether `name` is a valid origin for a log of `identity`.
 #[must_use]
-pub fn is_log_of(name: &str, identity: &homing_base::NodeId) -> bool {
+pub fn is_log_of(name: &str, identity: &homing_types::NodeId) -> bool {
     let begun = name.strip_prefix(&format!("homing.audit/{identity}/"));
     begun.is_some_and(|begun| checkpoint::decimal(begun).is_some())
 }
 
 /// Verifies a delegation and returns the log's owner and key.
 #[must_use]
-pub fn read_log(delegation: &[u8]) -> Option<(homing_base::NodeId, NoteKey)> {
+pub fn read_log(delegation: &[u8]) -> Option<(homing_types::NodeId, NoteKey)> {
     let verified = Delegation::verify(delegation).ok().filter(|d| d.purpose == PURPOSE_LOG)?;
     if !is_log_of(&verified.name, &verified.identity.node_id()) {
         return None;
@@ -79,6 +79,6 @@ pub fn epoch_of(delegation: &[u8]) -> Generation {
 
 /// Returns the name under which `identity` cosigns.
 #[must_use]
-pub fn cosigner_name(identity: &homing_base::NodeId) -> String {
+pub fn cosigner_name(identity: &homing_types::NodeId) -> String {
     format!("homing.witness/{identity}")
 }

@@ -12,8 +12,8 @@ use std::fmt;
 use std::str::FromStr;
 
 use data_encoding::{BASE64, HEXLOWER};
-use homing_base::Signature;
-use homing_base::derived::{DerivedKey, DerivedPublic};
+use homing_types::Signature;
+use homing_types::derived::{DerivedKey, DerivedPublic};
 use sha2::{Digest, Sha256};
 
 use super::limits::{NOTE_BYTES_MAX, NOTE_SIGNATURES_MAX};

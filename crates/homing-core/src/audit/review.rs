@@ -4,7 +4,7 @@
 
 use std::collections::BTreeMap;
 
-use homing_base::{PublicKey, Wall};
+use homing_types::{PublicKey, Wall};
 
 use super::checkpoint::Checkpoint;
 use super::entry::{Entry, EntryError, UnverifiedEntry};

@@ -6,7 +6,7 @@
 
 use std::collections::{BTreeMap, VecDeque};
 
-use homing_base::{Generation, NodeId};
+use homing_types::{Generation, NodeId};
 
 use super::checkpoint::Checkpoint;
 use super::epoch_of;

@@ -17,9 +17,9 @@ mod cosigning;
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::time::Duration;
 
-use homing_base::backoff::Backoff;
-use homing_base::derived::Delegation;
-use homing_base::{Generation, IdentityKey, Mono, NodeId, Now, Wall};
+use homing_types::backoff::Backoff;
+use homing_types::derived::Delegation;
+use homing_types::{Generation, IdentityKey, Mono, NodeId, Now, Wall};
 
 pub use self::comparison::COMPARE_DELAY;
 use self::comparison::Exchange;

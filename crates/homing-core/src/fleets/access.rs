@@ -1,8 +1,10 @@
 //! Read-only questions about fleets: who is a member, who holds a name, and who may use what.
 
-use homing_base::fleet::limits::NEVER;
-use homing_base::fleet::{Action, FleetError, FleetId, Ledger, Membership, Notice, Party, Verdict};
-use homing_base::{Name, NodeId, Now, Service, Wall};
+use homing_types::fleet::limits::NEVER;
+use homing_types::fleet::{
+    Action, FleetError, FleetId, Ledger, Membership, Notice, Party, Verdict,
+};
+use homing_types::{Name, NodeId, Now, Service, Wall};
 
 use super::directory::{Directory, Member};
 use super::queries::is_long_offline;

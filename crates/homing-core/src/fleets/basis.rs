@@ -13,8 +13,8 @@
 
 use std::time::Duration;
 
-use homing_base::fleet::{FleetError, Invitation, Ledger, Membership, NamePattern, Notice, Token};
-use homing_base::{Name, NodeId, Wall};
+use homing_types::fleet::{FleetError, Invitation, Ledger, Membership, NamePattern, Notice, Token};
+use homing_types::{Name, NodeId, Wall};
 
 use super::limits::HANDBACK;
 

@@ -9,8 +9,8 @@
 
 use std::collections::BTreeSet;
 
-use homing_base::fleet::{ADMIN_TAG, Body, FleetId, Invitation, Ledger, Membership};
-use homing_base::{Name, NodeId, Now, Wall, cbor};
+use homing_types::fleet::{ADMIN_TAG, Body, FleetId, Invitation, Ledger, Membership};
+use homing_types::{Name, NodeId, Now, Wall, cbor};
 use minicbor::{Decode, Encode};
 
 use super::directory::{Directory, Member};

@@ -9,9 +9,9 @@
 
 use std::collections::BTreeMap;
 
-use homing_base::fleet::{FleetId, Ledger, Membership, Notice};
-use homing_base::limits::CLOCK_SKEW_MAX;
-use homing_base::{Name, NodeId, Now, PublicKey, Wall};
+use homing_types::fleet::{FleetId, Ledger, Membership, Notice};
+use homing_types::limits::CLOCK_SKEW_MAX;
+use homing_types::{Name, NodeId, Now, PublicKey, Wall};
 use minicbor::bytes::ByteVec;
 
 use super::directory::{Directory, Member};

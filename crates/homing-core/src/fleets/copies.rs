@@ -9,8 +9,8 @@
 
 use std::ops::Bound;
 
-use homing_base::fleet::{FleetId, Membership};
-use homing_base::{NodeId, Now};
+use homing_types::fleet::{FleetId, Membership};
+use homing_types::{NodeId, Now};
 
 use super::directory::{Directory, Member};
 use super::limits::{

@@ -1,7 +1,7 @@
 //! Applications to the agent that counts an invitation's uses, and that agent's side of them.
 
-use homing_base::fleet::{FleetError, FleetId, Membership};
-use homing_base::{NodeId, Now, PublicKey};
+use homing_types::fleet::{FleetError, FleetId, Membership};
+use homing_types::{NodeId, Now, PublicKey};
 
 use super::limits::APPLICATION_RETRY;
 use super::rows::Row;

@@ -1,7 +1,7 @@
 //! A relay that looks after a fleet, and an administrator that gives a relay its members back.
 
-use homing_base::fleet::{FleetId, Ledger};
-use homing_base::{IdentityKey, NodeId, Now, PublicKey};
+use homing_types::fleet::{FleetId, Ledger};
+use homing_types::{IdentityKey, NodeId, Now, PublicKey};
 
 use super::Fleets;
 use super::limits::{HANDOVER, UNCONFIRMED_MAX};

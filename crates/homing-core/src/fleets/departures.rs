@@ -2,8 +2,8 @@
 //!
 //! The member signs its departure, so that carriers need not trust the one that passes it on.
 
-use homing_base::fleet::{FleetId, Membership};
-use homing_base::{NodeId, Now, sign1};
+use homing_types::fleet::{FleetId, Membership};
+use homing_types::{NodeId, Now, sign1};
 use minicbor::bytes::ByteVec;
 
 use super::Fleets;

@@ -12,10 +12,10 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Bound;
 
-use homing_base::fleet::{
+use homing_types::fleet::{
     FleetError, Invitation, Ledger, Membership, NamePattern, Notice, Party, Verdict,
 };
-use homing_base::{Generation, Mono, Name, NodeId, Service, Wall};
+use homing_types::{Generation, Mono, Name, NodeId, Service, Wall};
 use minicbor::bytes::ByteVec;
 
 use super::basis::{assigned_name, replacement};

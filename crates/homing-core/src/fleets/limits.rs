@@ -1,11 +1,11 @@
-//! Limits of the fleet protocol; those of the formats are in [`homing_base::fleet::limits`].
+//! Limits of the fleet protocol; those of the formats are in [`homing_types::fleet::limits`].
 
 use std::time::Duration;
 
-use homing_base::backoff::Backoff;
-use homing_base::fleet::limits::{INVITATION_BYTES_MAX, LEDGER_BYTES_MAX, MEMBERSHIP_BYTES_MAX};
-use homing_base::limits::{MESSAGE_BYTES_MAX, RECORD_BYTES_MAX};
-use homing_base::rate::Rate;
+use homing_types::backoff::Backoff;
+use homing_types::fleet::limits::{INVITATION_BYTES_MAX, LEDGER_BYTES_MAX, MEMBERSHIP_BYTES_MAX};
+use homing_types::limits::{MESSAGE_BYTES_MAX, RECORD_BYTES_MAX};
+use homing_types::rate::Rate;
 
 /// The other relays that a relay's node links to, for all its fleets together.
 pub const PEERED_RELAYS_MAX: usize = 64;
@@ -195,7 +195,7 @@ const _: () = assert!(
 const _: () = assert!(
     ROSTER_PAGE_MAX * (MEMBERSHIP_BYTES_MAX + INVITATION_BYTES_MAX + 1_000) < MESSAGE_BYTES_MAX
 );
-const _: () = assert!(3 * REPLICAS_MAX + 16 < homing_base::limits::CBOR_ITEMS_MAX);
+const _: () = assert!(3 * REPLICAS_MAX + 16 < homing_types::limits::CBOR_ITEMS_MAX);
 const _: () = assert!(REPLICAS_MAX < CONTACTS_MAX);
 const _: () = assert!(REPLICAS_MAX < crate::limits::RECORDS_CACHED_MAX);
 const _: () = assert!(REPLICAS_MAX <= TAG_PAGES_MAX * PAGE_MEMBERS_MAX);

@@ -1,7 +1,7 @@
 //! Describes one member to a peer, and learns from a peer's description.
 
-use homing_base::fleet::{FleetId, Membership, Notice};
-use homing_base::{NodeId, Now, Record, UnverifiedRecord};
+use homing_types::fleet::{FleetId, Membership, Notice};
+use homing_types::{NodeId, Now, Record, UnverifiedRecord};
 
 use super::directory::{Directory, Member};
 use super::wire::Listing;

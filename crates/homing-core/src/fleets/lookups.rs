@@ -2,8 +2,8 @@
 
 use std::collections::{BTreeMap, VecDeque};
 
-use homing_base::rate::Bucket;
-use homing_base::{Mono, Name, Now};
+use homing_types::rate::Bucket;
+use homing_types::{Mono, Name, Now};
 
 use super::limits::{FINDS, FINDS_RUNNING_MAX};
 use super::{Fleets, FleetsOutput, Need};

@@ -1,7 +1,7 @@
 //! Keeps an agent's fleets apart: says which of them a tag or a saved name belongs to.
 
-use homing_base::fleet::{FleetId, TagRef};
-use homing_base::{Name, NodeId, Now};
+use homing_types::fleet::{FleetId, TagRef};
+use homing_types::{Name, NodeId, Now};
 
 use super::directory::Directory;
 use super::{Fleets, failure};

@@ -4,8 +4,8 @@
 
 use std::collections::BTreeSet;
 
-use homing_base::fleet::{FleetError, FleetId, Membership};
-use homing_base::{Name, NodeId, Now, Record};
+use homing_types::fleet::{FleetError, FleetId, Membership};
+use homing_types::{Name, NodeId, Now, Record};
 
 use super::directory::Member;
 use super::limits::{MEMBERS_CACHED_MAX, MEMBERS_MAX, SHARE_KEPT_MAX, TWINS_GONE_MAX};

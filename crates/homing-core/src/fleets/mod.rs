@@ -62,8 +62,8 @@ pub mod wire;
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::net::{IpAddr, SocketAddr};
 
-use homing_base::fleet::{FleetId, Ledger, Membership, NoticeId, confirmer_keys};
-use homing_base::{
+use homing_types::fleet::{FleetId, Ledger, Membership, NoticeId, confirmer_keys};
+use homing_types::{
     Generation, IdentityKey, Mono, Name, NodeId, Now, PublicKey, Record, RelayRef, Service, Wall,
 };
 

@@ -3,8 +3,8 @@
 //! The owner's choice is stored apart from the membership, because it can precede the join. Each
 //! membership repeats it, which tells the callers and carries it to a host that has only the key.
 
-use homing_base::fleet::{FleetId, Invitation, Membership, Party, Selector};
-use homing_base::{Name, NodeId, Now, Scope, Service, cbor};
+use homing_types::fleet::{FleetId, Invitation, Membership, Party, Selector};
+use homing_types::{Name, NodeId, Now, Scope, Service, cbor};
 
 use super::Fleets;
 use super::rows::Row;

@@ -2,10 +2,10 @@
 
 use std::time::Duration;
 
-use homing_base::fleet::{
+use homing_types::fleet::{
     FleetError, FleetId, Invitation, Ledger, Membership, NamePattern, Notice, Terms, Token,
 };
-use homing_base::{Name, Now, Wall};
+use homing_types::{Name, Now, Wall};
 
 use super::basis::{self, Sources, assigned_name, is_provisional};
 use super::limits::{CARRIED_MAX, FLEETS_MAX};

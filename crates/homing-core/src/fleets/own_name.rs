@@ -2,8 +2,8 @@
 //!
 //! Both changes wait for a seed's word, because a member knows only some of the others.
 
-use homing_base::fleet::{FleetError, FleetId, Ledger, Membership, Party, Terms};
-use homing_base::{Name, NodeId, Now};
+use homing_types::fleet::{FleetError, FleetId, Ledger, Membership, Party, Terms};
+use homing_types::{Name, NodeId, Now};
 
 use super::basis::assigned_name;
 use super::own::start_after;

@@ -10,8 +10,8 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use homing_base::fleet::{FleetError, FleetId};
-use homing_base::{Mono, NodeId, Now};
+use homing_types::fleet::{FleetError, FleetId};
+use homing_types::{Mono, NodeId, Now};
 
 use super::limits::{
     EPHEMERAL_GRACE, PAGE_MEMBERS_MAX, PEERED_STRANGERS_MAX, REPORT_INTERVAL,

@@ -3,8 +3,8 @@
 //! Its last name and tags count even after its membership has ended, or removing a finished job
 //! would lock everybody out of its model. The reader and the policy are always today's.
 
-use homing_base::fleet::{Action, FleetId, Ledger, Notice, Party, Policy, Selector, Verdict};
-use homing_base::{Name, NodeId, Now, Service};
+use homing_types::fleet::{Action, FleetId, Ledger, Notice, Party, Policy, Selector, Verdict};
+use homing_types::{Name, NodeId, Now, Service};
 
 use super::Fleets;
 use super::directory::Directory;

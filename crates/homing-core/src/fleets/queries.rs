@@ -8,8 +8,8 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
-use homing_base::fleet::{FleetError, FleetId, Ledger, Membership};
-use homing_base::{Mono, Name, NodeId, Now, Record};
+use homing_types::fleet::{FleetError, FleetId, Ledger, Membership};
+use homing_types::{Mono, Name, NodeId, Now, Record};
 
 use super::directory::has_dropped_out;
 use super::limits::{

@@ -3,8 +3,8 @@
 use std::cmp::Reverse;
 use std::collections::{BTreeMap, BTreeSet};
 
-use homing_base::fleet::{FleetId, Ledger, Notice, Token, rank_relays};
-use homing_base::{NodeId, Now, RelayRef};
+use homing_types::fleet::{FleetId, Ledger, Notice, Token, rank_relays};
+use homing_types::{NodeId, Now, RelayRef};
 
 use super::limits::PEERED_RELAYS_MAX;
 use super::rows::involved_ledgers;

@@ -2,7 +2,7 @@
 
 use std::collections::{BTreeSet, VecDeque};
 
-use homing_base::NodeId;
+use homing_types::NodeId;
 
 /// The changes that are kept. A reader that has missed more lists all members again.
 const ENTRIES_MAX: usize = 1_024;

@@ -7,8 +7,8 @@
 //! ```
 //! Only valid members are told addresses. They are hints: the link that follows is authenticated.
 
-use homing_base::fleet::FleetId;
-use homing_base::{Name, NodeId, Now, cbor};
+use homing_types::fleet::FleetId;
+use homing_types::{Name, NodeId, Now, cbor};
 
 use super::directory::Member;
 use super::limits::{ROSTER_PAGE_MAX, TWINS_LISTED_MAX};

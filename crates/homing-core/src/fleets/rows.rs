@@ -2,8 +2,8 @@
 
 use std::collections::BTreeMap;
 
-use homing_base::fleet::{FleetId, Ledger, Membership, Notice, NoticeId};
-use homing_base::{NodeId, Now, PublicKey};
+use homing_types::fleet::{FleetId, Ledger, Membership, Notice, NoticeId};
+use homing_types::{NodeId, Now, PublicKey};
 use minicbor::bytes::ByteVec;
 
 use super::directory::Member;
@@ -272,7 +272,7 @@ impl Fleets {
                 let bytes = member.membership.bytes().to_vec().into();
                 let stored: StoredMember =
                     (bytes, member.seniority, member.left, member.presence.clone());
-                homing_base::cbor::encode(&stored)
+                homing_types::cbor::encode(&stored)
             });
         let row = if node == self.me { Row::Own } else { Row::Member(node) };
         self.write(id, row, value.as_deref());

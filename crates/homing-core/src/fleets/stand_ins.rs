@@ -13,8 +13,8 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::net::{IpAddr, SocketAddr};
 use std::time::Duration;
 
-use homing_base::fleet::{FleetId, NoticeId};
-use homing_base::{Mono, NodeId, Now, cbor};
+use homing_types::fleet::{FleetId, NoticeId};
+use homing_types::{Mono, NodeId, Now, cbor};
 
 use super::directory::Member;
 use super::limits::{

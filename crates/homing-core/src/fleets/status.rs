@@ -10,9 +10,9 @@
 //! A host that vanishes closes no link, and an idle link is rarely probed. So a caller that gets no
 //! answer asks its relay to probe the member, or gives up on it if no relay can.
 
-use homing_base::fleet::FleetId;
-use homing_base::limits::SERVICES_MAX;
-use homing_base::{NodeId, Now};
+use homing_types::fleet::FleetId;
+use homing_types::limits::SERVICES_MAX;
+use homing_types::{NodeId, Now};
 
 use super::wire::Listing;
 use super::{Fleets, FleetsOutput, Peer};

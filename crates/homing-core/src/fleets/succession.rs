@@ -4,8 +4,8 @@
 //! this agent. A membership of an earlier key is therefore *withheld* until the owner confirms it,
 //! unless this home has been given a token of that fleet.
 
-use homing_base::Now;
-use homing_base::fleet::{FleetId, Membership};
+use homing_types::Now;
+use homing_types::fleet::{FleetId, Membership};
 
 use super::limits::WITHHELD_MAX;
 use super::rows::Row;

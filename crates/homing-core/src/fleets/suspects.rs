@@ -7,9 +7,9 @@
 
 use std::collections::BTreeMap;
 
-use homing_base::fleet::FleetId;
-use homing_base::rate::Bucket;
-use homing_base::{Mono, NodeId, Now};
+use homing_types::fleet::FleetId;
+use homing_types::rate::Bucket;
+use homing_types::{Mono, NodeId, Now};
 
 use super::Fleets;
 use super::limits::{MEMBERS_MAX, SUSPECTS, SUSPICION_KEPT};

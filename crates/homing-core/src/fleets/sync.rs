@@ -6,8 +6,8 @@
 
 use std::collections::BTreeSet;
 
-use homing_base::fleet::{Body, FleetError, FleetId, Ledger, Membership, Notice, NoticeId};
-use homing_base::{Mono, Name, NodeId, Now, RelayRef};
+use homing_types::fleet::{Body, FleetError, FleetId, Ledger, Membership, Notice, NoticeId};
+use homing_types::{Mono, Name, NodeId, Now, RelayRef};
 use minicbor::bytes::ByteVec;
 
 use super::custody::trusted_key;

@@ -8,8 +8,8 @@
 
 use std::collections::BTreeSet;
 
-use homing_base::fleet::FleetId;
-use homing_base::{Name, NodeId, Now, cbor};
+use homing_types::fleet::FleetId;
+use homing_types::{Name, NodeId, Now, cbor};
 use sha2::{Digest, Sha256};
 
 use super::directory::Member;

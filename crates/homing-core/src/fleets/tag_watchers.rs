@@ -4,8 +4,8 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use homing_base::fleet::FleetId;
-use homing_base::{Mono, Name, NodeId, Now};
+use homing_types::fleet::FleetId;
+use homing_types::{Mono, Name, NodeId, Now};
 
 use super::Fleets;
 use super::directory::Member;
@@ -159,7 +159,7 @@ impl Fleets {
 
 #[cfg(test)]
 mod tests {
-    use homing_base::IdentityKey;
+    use homing_types::IdentityKey;
 
     use super::*;
 

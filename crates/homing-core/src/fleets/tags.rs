@@ -9,8 +9,8 @@
 
 use std::collections::BTreeSet;
 
-use homing_base::fleet::{FleetId, Membership};
-use homing_base::{Mono, Name, NodeId, Now};
+use homing_types::fleet::{FleetId, Membership};
+use homing_types::{Mono, Name, NodeId, Now};
 
 use super::directory::{Directory, Member};
 use super::limits::{

@@ -7,8 +7,8 @@
 //! it, as *proof* that it has the token, so that the earlier invitation can be revoked. If the
 //! token has a use limit, its counter signs the proof first, as it would an application.
 
-use homing_base::fleet::{FleetId, Ledger, Membership, Notice, Terms, Token};
-use homing_base::{Name, NodeId, Now};
+use homing_types::fleet::{FleetId, Ledger, Membership, Notice, Terms, Token};
+use homing_types::{Name, NodeId, Now};
 
 use super::counters::counter_of;
 use super::limits::UNCONFIRMED_MAX;

@@ -2,8 +2,8 @@
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 
-use homing_base::fleet::{FleetId, Membership};
-use homing_base::{Name, NodeId, Now};
+use homing_types::fleet::{FleetId, Membership};
+use homing_types::{Name, NodeId, Now};
 
 use super::limits::{REPEATS_MAX, WATCHES_MAX, WATCHES_OLD_MAX};
 use super::wire::{Exchange, Listing};

@@ -2,10 +2,10 @@
 
 use std::net::SocketAddr;
 
-use homing_base::cbor::{self, CborError};
-use homing_base::fleet::{FleetId, NoticeId};
-use homing_base::limits::{DIRECT_ADDRESSES_MAX, MESSAGE_BYTES_MAX};
-use homing_base::{Name, NodeId, Wall};
+use homing_types::cbor::{self, CborError};
+use homing_types::fleet::{FleetId, NoticeId};
+use homing_types::limits::{DIRECT_ADDRESSES_MAX, MESSAGE_BYTES_MAX};
+use homing_types::{Name, NodeId, Wall};
 use minicbor::bytes::ByteVec;
 use minicbor::{Decode, Encode};
 
@@ -218,8 +218,8 @@ pub struct Addresses {
     /// Its UDP addresses; none if other members are not to be told.
     #[cbor(
         n(1),
-        encode_with = "homing_base::record::encode_direct",
-        decode_with = "homing_base::record::decode_direct"
+        encode_with = "homing_types::record::encode_direct",
+        decode_with = "homing_types::record::decode_direct"
     )]
     pub direct: Vec<SocketAddr>,
     /// Since when the member has been running there. Revision 7 does not say.

@@ -3,8 +3,8 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use homing_base::attestation::{Appraisal, EvidenceKind, Requirement};
-use homing_base::{InstanceId, NodeId, Now, Service, Wall};
+use homing_types::attestation::{Appraisal, EvidenceKind, Requirement};
+use homing_types::{InstanceId, NodeId, Now, Service, Wall};
 
 use crate::audit::Hash;
 use crate::audit::entry::EvidenceVerdict;

@@ -7,10 +7,10 @@
 use std::sync::Arc;
 
 use data_encoding::BASE64;
-use homing_base::attestation::Requirement;
-use homing_base::fleet::FleetId;
-use homing_base::sign1::{self, Envelope};
-use homing_base::{Generation, IdentityKey, Name, NodeId, PublicKey, Wall, cbor};
+use homing_types::attestation::Requirement;
+use homing_types::fleet::FleetId;
+use homing_types::sign1::{self, Envelope};
+use homing_types::{Generation, IdentityKey, Name, NodeId, PublicKey, Wall, cbor};
 use minicbor::{Decode, Encode};
 use sha2::{Digest, Sha256};
 

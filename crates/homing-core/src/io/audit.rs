@@ -1,7 +1,7 @@
 //! Inputs and outputs for this agent's audit log, and the state that it stores as a witness.
 
-use homing_base::NodeId;
-use homing_base::derived::Delegation;
+use homing_types::NodeId;
+use homing_types::derived::Delegation;
 
 use crate::audit::message::Fork;
 use crate::audit::{Consistency, SignedNote};

@@ -2,11 +2,11 @@
 
 use std::time::Duration;
 
-use homing_base::attestation::Requirement;
-use homing_base::fleet::{MemberName, TagRef};
-use homing_base::permit::GrantLimits;
-use homing_base::record::CardRef;
-use homing_base::{
+use homing_types::attestation::Requirement;
+use homing_types::fleet::{MemberName, TagRef};
+use homing_types::permit::GrantLimits;
+use homing_types::record::CardRef;
+use homing_types::{
     Address, InstanceId, MessageId, Name, NodeId, Record, Scope, Service, ServiceProtocols, Wall,
 };
 
@@ -46,7 +46,7 @@ impl std::fmt::Display for PeerRef {
 }
 
 impl std::str::FromStr for PeerRef {
-    type Err = homing_base::name::LabelError;
+    type Err = homing_types::name::LabelError;
 
     fn from_str(text: &str) -> Result<Self, Self::Err> {
         if let Ok(id) = text.parse() {

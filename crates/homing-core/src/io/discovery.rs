@@ -4,7 +4,7 @@
 
 use std::time::Duration;
 
-use homing_base::{Address, Name, NodeId, Record, Wall};
+use homing_types::{Address, Name, NodeId, Record, Wall};
 
 use super::{Changes, Contact, DhtStats, Intervals, Leaf, Mode, Reach, Slot, Step};
 

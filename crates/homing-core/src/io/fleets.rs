@@ -3,10 +3,10 @@
 use std::collections::BTreeMap;
 use std::fmt;
 
-use homing_base::fleet::{
+use homing_types::fleet::{
     FleetError, FleetId, Ledger, Losses, Membership, Notice, NoticeId, Reason, Token, short_key,
 };
-use homing_base::{Name, NodeId, PublicKey, Record, RelayRef, Service, Wall};
+use homing_types::{Name, NodeId, PublicKey, Record, RelayRef, Service, Wall};
 use minicbor::{Decode, Encode};
 
 /// A local command about fleets.
@@ -22,7 +22,7 @@ pub enum FleetCommand {
         default_name: Option<Name>,
     },
     /// Limits the services that this agent offers to a fleet. It may precede the join.
-    Offer(FleetId, homing_base::Scope),
+    Offer(FleetId, homing_types::Scope),
     /// Gives up the membership and forgets the fleet.
     Leave(FleetId),
     /// Takes back a membership that an earlier key of this agent has signed.
@@ -124,7 +124,7 @@ pub struct Presence {
     pub draining: Option<bool>,
     /// The services whose target it has said to be down.
     #[n(6)]
-    pub down: Option<Vec<homing_base::Service>>,
+    pub down: Option<Vec<homing_types::Service>>,
 }
 
 /// A fleet that this agent has joined or administers.

@@ -9,7 +9,7 @@
 
 use std::collections::BTreeMap;
 
-use homing_base::{NodeId, Record, Service, Statement, Wall};
+use homing_types::{NodeId, Record, Service, Statement, Wall};
 use sha2::{Digest, Sha256};
 
 /// The floors with a subject. Memberships and marks must still fit into the record.

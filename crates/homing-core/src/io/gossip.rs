@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use homing_base::Wall;
+use homing_types::Wall;
 
 use super::GossipStats;
 

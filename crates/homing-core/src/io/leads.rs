@@ -2,8 +2,8 @@
 
 use std::net::{IpAddr, SocketAddr};
 
-use homing_base::pointer::Pointer;
-use homing_base::{NodeId, PublicKey, Record};
+use homing_types::pointer::Pointer;
+use homing_types::{NodeId, PublicKey, Record};
 
 /// Tells the agent where to look for a peer.
 #[derive(Clone, Debug)]

@@ -2,7 +2,7 @@
 
 use std::net::SocketAddr;
 
-use homing_base::{InstanceId, NodeId, RelayRef, Wall};
+use homing_types::{InstanceId, NodeId, RelayRef, Wall};
 
 use crate::ids::{DialId, LinkId};
 use crate::message::Network;

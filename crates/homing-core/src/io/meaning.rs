@@ -1,7 +1,7 @@
 //! What a name or tag meant when it was saved.
 
-use homing_base::fleet::FleetId;
-use homing_base::{Name, NodeId};
+use homing_types::fleet::FleetId;
+use homing_types::{Name, NodeId};
 use minicbor::{Decode, Encode};
 use serde::{Deserialize, Serialize};
 

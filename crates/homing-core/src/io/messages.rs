@@ -2,8 +2,8 @@
 
 use std::time::Duration;
 
-use homing_base::fleet::{FleetId, MemberName, TagRef};
-use homing_base::{MessageId, NodeId, Topic, Wall, cbor};
+use homing_types::fleet::{FleetId, MemberName, TagRef};
+use homing_types::{MessageId, NodeId, Topic, Wall, cbor};
 use minicbor::{Decode, Encode};
 
 /// The type of the message body.

@@ -2,7 +2,7 @@
 
 use std::net::{Ipv4Addr, SocketAddrV4};
 
-use homing_base::InstanceId;
+use homing_types::InstanceId;
 
 use crate::ids::LinkId;
 

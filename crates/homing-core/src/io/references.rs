@@ -1,10 +1,10 @@
 //! Commands, stored state and views of references as plain data.
 //!
-//! The protocol is in [`crate::references`], the formats in [`homing_base::reference`].
+//! The protocol is in [`crate::references`], the formats in [`homing_types::reference`].
 
 use std::time::Duration;
 
-use homing_base::{IpnsName, NodeId, Reference, ReferenceName, Wall};
+use homing_types::{IpnsName, NodeId, Reference, ReferenceName, Wall};
 
 use super::{Kind, Slot};
 

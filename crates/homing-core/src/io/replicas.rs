@@ -1,6 +1,6 @@
 //! Whether an agent takes calls, and the members that can stand for a tag.
 
-use homing_base::{Name, NodeId, Service};
+use homing_types::{Name, NodeId, Service};
 use minicbor::{Decode, Encode};
 
 use super::{LinkId, Presence};

@@ -4,8 +4,8 @@ use std::collections::BTreeMap;
 use std::net::SocketAddr;
 use std::time::Duration;
 
-use homing_base::fleet::FleetId;
-use homing_base::{InstanceId, Name, Record, RelayRef, Service};
+use homing_types::fleet::FleetId;
+use homing_types::{InstanceId, Name, Record, RelayRef, Service};
 
 use super::commands::PeerRef;
 use super::discovery::DhtSettings;

@@ -3,10 +3,10 @@
 use std::time::Duration;
 
 use data_encoding::HEXLOWER;
-use homing_base::attestation::Requirement;
-use homing_base::permit::CallLimits;
-use homing_base::ticket::ShareSecret;
-use homing_base::{NodeId, Service, Wall};
+use homing_types::attestation::Requirement;
+use homing_types::permit::CallLimits;
+use homing_types::ticket::ShareSecret;
+use homing_types::{NodeId, Service, Wall};
 use minicbor::{Decode, Encode};
 use sha2::{Digest, Sha256};
 

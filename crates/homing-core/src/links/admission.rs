@@ -6,7 +6,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use homing_base::{InstanceId, Mono, NodeId};
+use homing_types::{InstanceId, Mono, NodeId};
 
 use crate::deadlines::Deadlines;
 use crate::limits::{DRAIN, LINKS_PUBLIC_MAX};

@@ -9,7 +9,7 @@
 //! Both links stay while the winner is suspect or silent, because it may be dead. Between the same
 //! endpoints, the loser must not be silent either. The choice is repeated once the probe is answered.
 
-use homing_base::{InstanceId, Mono, NodeId};
+use homing_types::{InstanceId, Mono, NodeId};
 
 use super::Link;
 use crate::io::LinkId;

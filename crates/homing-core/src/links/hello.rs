@@ -4,8 +4,8 @@
 //! endpoint key. Either they are equal, or an [`EndpointProof`] signed by the identity connects
 //! them.
 
-use homing_base::sign1::{self, Domain, Envelope};
-use homing_base::{
+use homing_types::sign1::{self, Domain, Envelope};
+use homing_types::{
     IdentityKey, InstanceId, NodeId, Now, Record, RecordError, UnverifiedRecord, cbor,
 };
 

@@ -16,7 +16,7 @@
 
 use std::time::Duration;
 
-use homing_base::Mono;
+use homing_types::Mono;
 
 use crate::limits::{
     BUSY_MAX, IN_USE_BRIEFLY, LAG_GRACE, LAG_MEMORY, LAG_MIN, LAG_PAUSE_MAX, PACE_MAX, PACE_MEMORY,

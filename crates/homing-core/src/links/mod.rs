@@ -20,8 +20,8 @@ pub(crate) mod window;
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::SocketAddr;
 
-pub(crate) use homing_base::rate;
-use homing_base::{InstanceId, Mono, NodeId, Seq};
+pub(crate) use homing_types::rate;
+use homing_types::{InstanceId, Mono, NodeId, Seq};
 
 use crate::io::{DialId, Door, LinkId, LinkUp, Reach};
 use crate::limits::{MESSAGES_BURST, MESSAGES_PER_SECOND, STATEMENTS_BURST, STATEMENTS_PER_MINUTE};

@@ -6,7 +6,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
-use homing_base::{Mono, NodeId};
+use homing_types::{Mono, NodeId};
 
 use crate::io::{DialId, DialTarget};
 use crate::limits::{DIAL_STALE, REDIAL};

@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use homing_base::{IdentityKey, InstanceId, Mono, NodeId};
+use homing_types::{IdentityKey, InstanceId, Mono, NodeId};
 
 use super::admission::Admission;
 use super::duplicates::redundant;
@@ -247,9 +247,9 @@ fn only_the_identity_can_bind_an_endpoint_to_its_run() {
     let (run, main) = (endpoint(1), endpoint(2));
     let proof = hello::sign_proof(&key, run, main);
     assert!(proof.len() < 200);
-    let record = |key: &homing_base::IdentityKey, run| {
+    let record = |key: &homing_types::IdentityKey, run| {
         let (sequence, wall) = Default::default();
-        homing_base::AgentRecord::new(key.public(), run, sequence, wall).sign(key).unwrap()
+        homing_types::AgentRecord::new(key.public(), run, sequence, wall).sign(key).unwrap()
     };
     assert!(hello::binds(&record(&key, run), main, Some(&proof)));
     assert!(hello::binds(&record(&key, run), run, None));

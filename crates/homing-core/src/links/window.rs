@@ -5,7 +5,7 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-use homing_base::Mono;
+use homing_types::Mono;
 
 use crate::limits::{DIAL_DELAY_MAX, DIAL_WINDOW_MIN, DIALS_MAX};
 

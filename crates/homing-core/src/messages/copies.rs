@@ -10,7 +10,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use homing_base::{InstanceId, MessageId, Mono, NodeId, Now};
+use homing_types::{InstanceId, MessageId, Mono, NodeId, Now};
 
 use super::Messages;
 use super::limits::{

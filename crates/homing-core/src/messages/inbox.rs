@@ -5,7 +5,7 @@
 
 use std::collections::BTreeMap;
 
-use homing_base::{MessageId, NodeId, Now};
+use homing_types::{MessageId, NodeId, Now};
 
 use super::limits::{
     FILES_PEER_MAX, INBOX_BYTES_MAX, INBOX_MAX, INBOX_PEER_BYTES_MAX, INBOX_PEER_MAX, SEEN_MAX,

@@ -2,8 +2,8 @@
 
 use std::time::Duration;
 
-use homing_base::backoff::Backoff;
-use homing_base::limits::MESSAGE_BYTES_MAX;
+use homing_types::backoff::Backoff;
+use homing_types::limits::MESSAGE_BYTES_MAX;
 
 /// The maximum body size; larger data is sent as a file.
 pub const BODY_BYTES_MAX: usize = 32 * 1_024;
@@ -85,7 +85,7 @@ pub const LOOK: Backoff = Backoff::from_secs(30, 600);
 /// How long a message for a tag waits for a link to its member before another may get it.
 pub const MEMBER_WAIT: Duration = Duration::from_secs(5);
 
-const _: () = assert!(COPIES_PEER_MAX + 8 < homing_base::limits::CBOR_ITEMS_MAX);
+const _: () = assert!(COPIES_PEER_MAX + 8 < homing_types::limits::CBOR_ITEMS_MAX);
 const _: () = assert!(CHECKS_MAX < crate::limits::GARBAGE_MAX);
 const _: () = assert!(BODY_BYTES_MAX + OVERHEAD_BYTES <= BATCH_BYTES_MAX);
 const _: () = assert!(BATCH_BYTES_MAX + BATCH_MAX * 256 < MESSAGE_BYTES_MAX);

@@ -24,8 +24,8 @@ mod tests;
 
 use std::collections::{BTreeSet, VecDeque};
 
-use homing_base::fleet::MemberName;
-use homing_base::{InstanceId, MessageId, Mono, NodeId, Now, Topic};
+use homing_types::fleet::MemberName;
+use homing_types::{InstanceId, MessageId, Mono, NodeId, Now, Topic};
 use rand_chacha::ChaCha8Rng;
 use rand_core::{Rng, SeedableRng};
 

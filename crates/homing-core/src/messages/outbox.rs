@@ -11,8 +11,8 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use homing_base::fleet::MemberName;
-use homing_base::{MessageId, Mono, NodeId, Now, Wall};
+use homing_types::fleet::MemberName;
+use homing_types::{MessageId, Mono, NodeId, Now, Wall};
 
 use super::limits::{
     BATCH_BYTES_MAX, BATCH_MAX, LIVE_EVENTS_PEER_MAX, MEMBER_WAIT, OUTBOX_BYTES_MAX, OUTBOX_MAX,

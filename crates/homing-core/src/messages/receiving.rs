@@ -1,6 +1,6 @@
 //! The receiving side: accepts or refuses messages, and hands them to programs.
 
-use homing_base::{MessageId, NodeId, Now};
+use homing_types::{MessageId, NodeId, Now};
 
 use super::wire::{Mail, Receipt};
 use super::{Messages, Rights};

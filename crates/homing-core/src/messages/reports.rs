@@ -6,7 +6,7 @@
 use std::collections::BTreeMap;
 use std::mem::take;
 
-use homing_base::{MessageId, Mono, NodeId};
+use homing_types::{MessageId, Mono, NodeId};
 use rand_core::Rng;
 
 use super::limits::{COPIES_PEER_MAX, REPORT_INTERVAL};

@@ -5,7 +5,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use homing_base::{InstanceId, NodeId, Topic};
+use homing_types::{InstanceId, NodeId, Topic};
 
 use super::limits::TOPICS_MAX;
 use super::outbox::LimitReached;

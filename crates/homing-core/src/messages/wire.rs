@@ -6,9 +6,9 @@
 //! ```
 //! There is no sender field because the link authenticates the sender.
 
-use homing_base::MessageId;
-use homing_base::cbor::{self, CborError};
-use homing_base::limits::MESSAGE_BYTES_MAX;
+use homing_types::MessageId;
+use homing_types::cbor::{self, CborError};
+use homing_types::limits::MESSAGE_BYTES_MAX;
 use minicbor::{Decode, Encode};
 
 use super::limits::{

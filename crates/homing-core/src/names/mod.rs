@@ -9,7 +9,7 @@ mod tests;
 
 use std::collections::BTreeMap;
 
-use homing_base::{Name, NodeId};
+use homing_types::{Name, NodeId};
 
 use crate::ids::is_id_prefix;
 use crate::io::Failure;

@@ -2,7 +2,7 @@
 
 use std::assert_matches;
 
-use homing_base::{Name, NodeId};
+use homing_types::{Name, NodeId};
 
 use super::{Claims, Names, by_prefix};
 use crate::io::Failure;

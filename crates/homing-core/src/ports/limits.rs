@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use homing_base::backoff::Backoff;
+use homing_types::backoff::Backoff;
 
 /// The head start for ordinary hole punching, which succeeds quickly or not at all.
 pub const RELAYED_FOR: Duration = Duration::from_secs(2);

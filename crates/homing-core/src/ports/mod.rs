@@ -24,7 +24,7 @@ use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::net::{Ipv4Addr, SocketAddrV4};
 use std::time::Duration;
 
-use homing_base::{InstanceId, Mono, NodeId, ip};
+use homing_types::{InstanceId, Mono, NodeId, ip};
 use rand_chacha::ChaCha8Rng;
 use rand_core::{Rng, SeedableRng};
 

@@ -2,7 +2,7 @@
 
 use std::net::{Ipv4Addr, SocketAddrV4};
 
-use homing_base::cbor::{self, CborError};
+use homing_types::cbor::{self, CborError};
 use minicbor::{Decode, Encode};
 
 /// The maximum size of an encoded message.

@@ -6,7 +6,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use homing_base::{Generation, Name, NodeId, Now, Record, Seq};
+use homing_types::{Generation, Name, NodeId, Now, Record, Seq};
 
 /// The newest known record of each identity.
 #[derive(Debug)]

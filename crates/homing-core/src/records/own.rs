@@ -13,12 +13,12 @@
 
 use std::time::Duration;
 
-use homing_base::cbor::CborError;
-use homing_base::fleet::Membership;
-use homing_base::limits::{DIRECT_ADDRESSES_MAX, RECORD_LIFETIME_MAX, RELAYS_MAX, SERVICES_MAX};
-use homing_base::pointer::PointerKey;
-use homing_base::record::CardRef;
-use homing_base::{
+use homing_types::cbor::CborError;
+use homing_types::fleet::Membership;
+use homing_types::limits::{DIRECT_ADDRESSES_MAX, RECORD_LIFETIME_MAX, RELAYS_MAX, SERVICES_MAX};
+use homing_types::pointer::PointerKey;
+use homing_types::record::CardRef;
+use homing_types::{
     AgentRecord, Generation, IdentityKey, InstanceId, Mono, Now, Record, RecordError, Seq, Service,
     ServiceProtocols, Wall,
 };

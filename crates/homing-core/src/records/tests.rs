@@ -2,7 +2,7 @@
 
 use std::assert_matches;
 
-use homing_base::{AgentRecord, IdentityKey, InstanceId, Mono, NodeId, Now, Record, Seq, Wall};
+use homing_types::{AgentRecord, IdentityKey, InstanceId, Mono, NodeId, Now, Record, Seq, Wall};
 
 use super::cache::{Freshness, RecordCache};
 use super::own::{OwnRecord, OwnRecordOutcome};
@@ -95,7 +95,7 @@ fn at_the_bound_the_oldest_without_a_relation_goes() {
 fn an_address_finds_the_node_it_abbreviates() {
     let known = RecordCache::new(vec![record(1, 1, Wall(WALL), None)], 10);
     let id = key(1).node_id();
-    assert_eq!(known.by_address(homing_base::Address::of(&id).prefix()), Some(id));
+    assert_eq!(known.by_address(homing_types::Address::of(&id).prefix()), Some(id));
     assert_eq!(known.by_address([0; 15]), None);
     let _: NodeId = id;
 }

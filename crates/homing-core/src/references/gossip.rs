@@ -7,7 +7,7 @@
 //! Only unexpired bound references and tombstones are gossiped, and never those received from
 //! strangers. Each peer has a cache quota.
 
-use homing_base::{Mono, NodeId, Now, Reference};
+use homing_types::{Mono, NodeId, Now, Reference};
 use minicbor::bytes::ByteVec;
 
 use super::kept::{RemoteEntry, RemoteGroup};

@@ -9,8 +9,8 @@
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 
-use homing_base::fleet::limits::NEVER;
-use homing_base::{Mono, NodeId, Now, Wall};
+use homing_types::fleet::limits::NEVER;
+use homing_types::{Mono, NodeId, Now, Wall};
 
 use super::limits::{
     HOLDERS_LISTED_MAX, HOLDERS_TIMEOUT, HOLDINGS_ASSURED, HOLDINGS_MAX, HOLDINGS_TOTAL_MAX,

@@ -6,7 +6,7 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-use homing_base::{Mono, NodeId, Now, PublicKey, Reference, Wall};
+use homing_types::{Mono, NodeId, Now, PublicKey, Reference, Wall};
 use minicbor::bytes::ByteVec;
 
 use super::limits::{
@@ -502,7 +502,7 @@ impl References {
 
     /// Returns the IPNS name that a local reference has, or will have once published.
     #[must_use]
-    pub fn ipns_name(&self, name: &homing_base::ReferenceName) -> homing_base::IpnsName {
+    pub fn ipns_name(&self, name: &homing_types::ReferenceName) -> homing_types::IpnsName {
         let own = self.own.get(name).map(|own| *own.stored.reference.record.name());
         own.unwrap_or_else(|| first_name(&self.key, name))
     }

@@ -48,7 +48,7 @@ pub const FORWARD_INTERVAL: Duration = Duration::from_secs(5);
 /// The minimum record lifetime, long enough to tolerate some clock skew.
 pub const LIFETIME_MIN: Duration = Duration::from_secs(30);
 /// The maximum record lifetime.
-pub const LIFETIME_MAX: Duration = homing_base::limits::REFERENCE_LIFETIME_MAX;
+pub const LIFETIME_MAX: Duration = homing_types::limits::REFERENCE_LIFETIME_MAX;
 /// How long readers may cache a record by default, as the IPNS specification suggests.
 pub const TTL_DEFAULT: Duration = Duration::from_secs(5 * 60);
 /// A record is renewed after its lifetime divided by this number, or sooner.
@@ -93,8 +93,8 @@ pub const HOLDERS_LISTED_MAX: usize = 16;
 /// How long to wait for a tracker's answer.
 pub const HOLDERS_TIMEOUT: Duration = Duration::from_secs(2);
 
-const _: () = assert!(8 * HOLDINGS_MAX + 16 < homing_base::limits::MESSAGE_BYTES_MAX);
-const _: () = assert!(32 * HAVE_MAX + 16 < homing_base::limits::MESSAGE_BYTES_MAX);
+const _: () = assert!(8 * HOLDINGS_MAX + 16 < homing_types::limits::MESSAGE_BYTES_MAX);
+const _: () = assert!(32 * HAVE_MAX + 16 < homing_types::limits::MESSAGE_BYTES_MAX);
 const _: () = assert!(HEARD_PER_PEER_MAX < KNOWN_MAX && PULL_MAX <= HEARD_PER_PEER_MAX);
 const _: () = assert!(KEPT_PER_PEER_MAX < KEPT_MAX && SHOWN_PER_PEER_MAX < KNOWN_MAX);
 const _: () = assert!(LIFETIME_MIN.as_secs() * 8 < LIFETIME_MAX.as_secs());

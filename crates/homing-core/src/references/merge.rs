@@ -3,8 +3,8 @@
 //! A delegate or an IPFS tool may publish a bare IPNS record. The owner's binding covers every
 //! record signed with that key, so any node that holds both can combine them.
 
-use homing_base::reference::EMPTY_PATH;
-use homing_base::{IpnsName, IpnsRecord, Now, Reference};
+use homing_types::reference::EMPTY_PATH;
+use homing_types::{IpnsName, IpnsRecord, Now, Reference};
 use minicbor::bytes::ByteVec;
 
 use super::kept::RemoteGroup;

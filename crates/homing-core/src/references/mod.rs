@@ -8,7 +8,7 @@
 //! ```
 //! A renewal keeps the sequence and extends the expiry. A new value raises the sequence and is
 //! saved before it is announced. Poorly replicated records are announced more often.
-//! [`crate::agent`] provides links and the DHT; [`homing_base::reference`] defines the format.
+//! [`crate::agent`] provides links and the DHT; [`homing_types::reference`] defines the format.
 
 mod gossip;
 pub mod holders;
@@ -30,8 +30,8 @@ pub mod wire;
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::time::Duration;
 
-use homing_base::backoff::Backoff;
-use homing_base::{Generation, IdentityKey, Mono, NodeId, Now, Reference, Wall};
+use homing_types::backoff::Backoff;
+use homing_types::{Generation, IdentityKey, Mono, NodeId, Now, Reference, Wall};
 use rand_chacha::ChaCha8Rng;
 use rand_core::{Rng, SeedableRng};
 
@@ -135,11 +135,11 @@ pub struct References {
     settings: ReferenceSettings,
     /// Whether this is a public node.
     public: bool,
-    own: Table<homing_base::ReferenceName, OwnEntry>,
+    own: Table<homing_types::ReferenceName, OwnEntry>,
     /// The names in `own`, under both of their slots.
-    own_slots: BTreeMap<Slot, homing_base::ReferenceName>,
+    own_slots: BTreeMap<Slot, homing_types::ReferenceName>,
     /// The same names, under each value that they have had.
-    own_values: BTreeMap<String, BTreeSet<homing_base::ReferenceName>>,
+    own_values: BTreeMap<String, BTreeSet<homing_types::ReferenceName>>,
     known: Table<Slot, RemoteEntry>,
     /// [`limits::WITHDRAWN_MAX`], unless a test has lowered it.
     withdrawn_max: usize,
@@ -315,7 +315,7 @@ impl References {
 
     /// Returns the name of this identity's reference that has an IPNS name.
     #[must_use]
-    pub fn own_name(&self, ipns: homing_base::IpnsName) -> Option<&homing_base::ReferenceName> {
+    pub fn own_name(&self, ipns: homing_types::IpnsName) -> Option<&homing_types::ReferenceName> {
         self.own_slots.get(&crate::io::ReferenceKey::Ipns(ipns).slot())
     }
 
@@ -366,7 +366,7 @@ impl References {
     }
 
     /// Lists the own and the kept references that are to be renewed or announced by this time.
-    fn due_by(&self, at: Mono) -> (BTreeSet<homing_base::ReferenceName>, BTreeSet<Slot>) {
+    fn due_by(&self, at: Mono) -> (BTreeSet<homing_types::ReferenceName>, BTreeSet<Slot>) {
         (self.own.up_to(OwnGroup::Due, at.0), self.known.up_to(RemoteGroup::Announcing, at.0))
     }
 

@@ -3,10 +3,10 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-use homing_base::ipns::{IpnsContent, validity_text};
-use homing_base::limits::IPNS_VALUE_BYTES_MAX;
-use homing_base::reference::{Binding, EMPTY_PATH, SignedBinding};
-use homing_base::{
+use homing_types::ipns::{IpnsContent, validity_text};
+use homing_types::limits::IPNS_VALUE_BYTES_MAX;
+use homing_types::reference::{Binding, EMPTY_PATH, SignedBinding};
+use homing_types::{
     IdentityKey, IpnsName, IpnsRecord, Mono, NodeId, Now, Reference, ReferenceName, Seq, Wall,
 };
 use minicbor::bytes::ByteVec;

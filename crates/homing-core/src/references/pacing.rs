@@ -3,7 +3,7 @@
 
 use std::collections::{BTreeMap, VecDeque};
 
-use homing_base::{Mono, NodeId};
+use homing_types::{Mono, NodeId};
 
 use super::limits::{BACKLOG_MAX, BURST_MAX, REPEAT_PAUSE};
 use super::wire::ReferenceMessage;

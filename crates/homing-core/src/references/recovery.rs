@@ -3,7 +3,7 @@
 //! Relays return what members have announced when the owner connects, and the shell offers what its
 //! keepers have. The keys are derived from the identity, so the signed record is all that is needed.
 
-use homing_base::{IpnsName, IpnsRecord, NodeId, Now, Reference, ReferenceName, Wall};
+use homing_types::{IpnsName, IpnsRecord, NodeId, Now, Reference, ReferenceName, Wall};
 use minicbor::bytes::ByteVec;
 
 use super::References;

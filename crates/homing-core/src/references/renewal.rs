@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use homing_base::{Mono, Now};
+use homing_types::{Mono, Now};
 
 use super::References;
 use super::limits::RENEW_SHARE;

@@ -6,7 +6,7 @@
 use std::collections::BTreeSet;
 use std::time::Duration;
 
-use homing_base::{Mono, NodeId, Now, Reference};
+use homing_types::{Mono, NodeId, Now, Reference};
 use minicbor::bytes::ByteVec;
 
 use super::limits::{

@@ -3,7 +3,7 @@
 //! A resting reference is stored and sent to whoever asks for it, but is not announced.
 //! Only withdrawals are ever forgotten, and a relay's copies.
 
-use homing_base::{Reference, ReferenceName};
+use homing_types::{Reference, ReferenceName};
 
 use super::References;
 use super::kept::RemoteGroup;

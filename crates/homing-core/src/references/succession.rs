@@ -6,8 +6,8 @@
 
 use std::collections::BTreeSet;
 
-use homing_base::reference::{Binding, EMPTY_PATH};
-use homing_base::{Generation, NodeId, Now, Reference, ReferenceName, Wall};
+use homing_types::reference::{Binding, EMPTY_PATH};
+use homing_types::{Generation, NodeId, Now, Reference, ReferenceName, Wall};
 
 use super::References;
 use super::own::content;

@@ -11,9 +11,9 @@
 //! 8 Holders  [number, [fields]]               who holds what; see `holders`
 //! ```
 
-use homing_base::cbor::{self, CborError};
-use homing_base::limits::{MESSAGE_BYTES_MAX, REFERENCE_BYTES_MAX};
-use homing_base::{NodeId, Wall};
+use homing_types::cbor::{self, CborError};
+use homing_types::limits::{MESSAGE_BYTES_MAX, REFERENCE_BYTES_MAX};
+use homing_types::{NodeId, Wall};
 use minicbor::bytes::ByteVec;
 use minicbor::{Decode, Encode};
 

@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use homing_base::{Mono, NodeId};
+use homing_types::{Mono, NodeId};
 
 use super::failures::Failures;
 use super::{Chooser, Member, SUBSET};

@@ -8,8 +8,8 @@
 
 use std::time::Duration;
 
-use homing_base::Mono;
-use homing_base::backoff::Backoff;
+use homing_types::Mono;
+use homing_types::backoff::Backoff;
 
 /// The failures in a row from which a replica gets only trial calls.
 const FAILURES_MAX: u32 = 3;

@@ -3,7 +3,7 @@
 //! The caller takes the first in its own order, so its concurrent first calls agree, and it finds
 //! the same one after a restart. It remembers its choice only so that a newcomer does not move it.
 
-use homing_base::{Mono, NodeId};
+use homing_types::{Mono, NodeId};
 
 use super::Chooser;
 use crate::io::{Replica, ReplicaHealth};

@@ -20,7 +20,7 @@ mod tests;
 
 use std::time::Duration;
 
-use homing_base::Mono;
+use homing_types::Mono;
 
 pub use buffers::Delivery;
 pub use frame::{Frame, FrameError, OPEN_BYTES, Open, PREAMBLE, Reason, SessionId};

@@ -4,7 +4,7 @@ use std::assert_matches;
 use std::collections::VecDeque;
 use std::time::Duration;
 
-use homing_base::Mono;
+use homing_types::Mono;
 use rand_chacha::ChaCha8Rng;
 use rand_core::{Rng, SeedableRng};
 

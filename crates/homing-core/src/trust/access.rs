@@ -3,8 +3,8 @@
 //! The requester signs its own grant again and adds the services it asks for. Trust stays mutual and
 //! neither scope changes. The request is open until the other side signs a higher sequence.
 
-use homing_base::statement::SignedStatement;
-use homing_base::{Now, Scope, Seq, Service, StatementKind};
+use homing_types::statement::SignedStatement;
+use homing_types::{Now, Scope, Seq, Service, StatementKind};
 
 use super::{Pair, Terms};
 use crate::io::TrustState;

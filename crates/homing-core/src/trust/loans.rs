@@ -2,10 +2,10 @@
 
 use std::collections::BTreeMap;
 
-use homing_base::attestation::Requirement;
-use homing_base::permit::CallLimits;
-use homing_base::statement::{Deference, SignedStatement};
-use homing_base::{Now, Service, StatementKind, Wall};
+use homing_types::attestation::Requirement;
+use homing_types::permit::CallLimits;
+use homing_types::statement::{Deference, SignedStatement};
+use homing_types::{Now, Service, StatementKind, Wall};
 
 use super::access::{ALL, scope_of, services_of};
 use super::{Pair, Terms};

@@ -18,11 +18,11 @@ mod tests;
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use homing_base::attestation::Requirement;
-use homing_base::cbor::CborError;
-use homing_base::permit::GrantLimits;
-use homing_base::statement::{Deference, SignedStatement};
-use homing_base::{
+use homing_types::attestation::Requirement;
+use homing_types::cbor::CborError;
+use homing_types::permit::GrantLimits;
+use homing_types::statement::{Deference, SignedStatement};
+use homing_types::{
     IdentityKey, Name, NodeId, Now, Scope, Seq, Service, Statement, StatementError, StatementKind,
     UnverifiedStatement, Wall,
 };

@@ -3,8 +3,8 @@
 use std::collections::BTreeSet;
 use std::time::Duration;
 
-use homing_base::statement::SignedStatement;
-use homing_base::{IdentityKey, Now, Scope, StatementKind, Wall};
+use homing_types::statement::SignedStatement;
+use homing_types::{IdentityKey, Now, Scope, StatementKind, Wall};
 
 use super::state::is_consent;
 use super::{Pair, Terms};

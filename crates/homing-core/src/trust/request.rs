@@ -2,9 +2,9 @@
 //! cannot differ.
 
 use data_encoding::HEXLOWER;
-use homing_base::permit::GrantLimits;
-use homing_base::statement::SignedStatement;
-use homing_base::{Scope, StatementKind};
+use homing_types::permit::GrantLimits;
+use homing_types::statement::SignedStatement;
+use homing_types::{Scope, StatementKind};
 use sha2::{Digest, Sha256};
 
 use super::access::{open_request, scope_of};

@@ -3,8 +3,8 @@
 //! A request with a higher sequence than the other side's refusal reopens the question; a grant
 //! never does. Each side signs with a sequence above all those it has seen.
 
-use homing_base::statement::{Deference, SignedStatement};
-use homing_base::{Now, Statement, StatementKind};
+use homing_types::statement::{Deference, SignedStatement};
+use homing_types::{Now, Statement, StatementKind};
 
 use crate::io::TrustState;
 

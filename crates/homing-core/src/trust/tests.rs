@@ -1,7 +1,7 @@
 //! States and merging, without any agent.
 
-use homing_base::statement::SignedStatement;
-use homing_base::{IdentityKey, NodeId, Now, Seq, Statement, StatementKind, Wall};
+use homing_types::statement::SignedStatement;
+use homing_types::{IdentityKey, NodeId, Now, Seq, Statement, StatementKind, Wall};
 use proptest::prelude::*;
 
 use super::state::derive;

@@ -1,10 +1,6 @@
 //! Checks entries, checkpoints and proof bundles against `spec/vectors/audit.json`.
 
 use data_encoding::{BASE64, HEXLOWER};
-use homing_base::derived::Delegation;
-use homing_base::root::Predecessor;
-use homing_base::sign1::{self, Domain};
-use homing_base::{AgentRecord, IdentityKey, InstanceId, NodeId, RootKey, Seq, Wall, cbor};
 use homing_core::audit::bundle::BUNDLE_SCHEMA;
 use homing_core::audit::checkpoint::Cosignature;
 use homing_core::audit::entry::{
@@ -18,6 +14,10 @@ use homing_core::audit::{
     PURPOSE_LOG, ProofBundle, SignedEntry, SignedNote, TlogProof, UnverifiedEntry, cosigner_name,
     origin,
 };
+use homing_types::derived::Delegation;
+use homing_types::root::Predecessor;
+use homing_types::sign1::{self, Domain};
+use homing_types::{AgentRecord, IdentityKey, InstanceId, NodeId, RootKey, Seq, Wall, cbor};
 use serde_json::{Value, json};
 
 use super::vectors_file::{compare, kind};

@@ -3,9 +3,9 @@
 use std::net::SocketAddr;
 use std::sync::Arc;
 
-use homing_base::{AgentRecord, IdentityKey, InstanceId, NodeId, Seq, Wall};
 use homing_dht::wire::{WireMessage, decode, encode};
 use homing_dht::{Body, Contact, Message, Reach, Slot, Verdict};
+use homing_types::{AgentRecord, IdentityKey, InstanceId, NodeId, Seq, Wall};
 use serde_json::json;
 
 use super::vectors_file::{compare, kind};
@@ -29,7 +29,7 @@ fn bodies() -> Vec<(&'static str, RealBody)> {
     let value: Arc<[u8]> = record.sign(&key).expect("signs").bytes().into();
     let slot = Slot::agent(key.node_id());
     let name = Slot::name(&"planner".parse().expect("a name"));
-    let address = Slot::address(&homing_base::Address::of(&key.node_id()));
+    let address = Slot::address(&homing_types::Address::of(&key.node_id()));
     let contacts = vec![
         contact(1, Some("192.0.2.1:4433"), None),
         contact(2, Some("[2001:db8::1]:4433"), None),

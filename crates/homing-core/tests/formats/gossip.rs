@@ -1,8 +1,8 @@
 //! Checks the gossip wire format against `spec/vectors/gossip.json`.
 
-use homing_base::{AgentRecord, IdentityKey, InstanceId, Seq, Wall};
 use homing_gossip::wire::{WireMessage, decode, encode};
 use homing_gossip::{Item, Message, Range, RangeBody, Ranges, RecordInTransit};
+use homing_types::{AgentRecord, IdentityKey, InstanceId, Seq, Wall};
 use serde_json::json;
 
 use super::vectors_file::{compare, kind};

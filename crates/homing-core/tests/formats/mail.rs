@@ -1,9 +1,9 @@
 //! Tests the messaging wire format against `spec/vectors/messages.json`.
 
-use homing_base::{MessageId, Topic, Wall, cbor};
 use homing_core::io::{Envelope, FileOffer, InboxId, MessageKind, Subscription, Verdict};
 use homing_core::messages::limits::{BATCH_MAX, BODY_BYTES_MAX, COPIES_PEER_MAX, TOPICS_MAX};
 use homing_core::messages::wire::{Mail, Receipt, decode, encode};
+use homing_types::{MessageId, Topic, Wall, cbor};
 use serde_json::json;
 
 use super::vectors_file::{compare, kind};

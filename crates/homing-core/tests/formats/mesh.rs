@@ -2,10 +2,6 @@
 
 use std::net::SocketAddr;
 
-use homing_base::cbor::{self, CborError};
-use homing_base::limits::{MESSAGE_BYTES_MAX, RECORD_BYTES_MAX, RECORDS_PER_MESSAGE_MAX};
-use homing_base::sign1::{self, Domain};
-use homing_base::{AgentRecord, IdentityKey, InstanceId, NodeId, Seq, Wall};
 use homing_core::Message;
 use homing_core::introductions::{Found, IntroductionMessage, Request, Search, Step, Welcome};
 use homing_core::key_checks::KeyMessage;
@@ -14,6 +10,10 @@ use homing_core::message::{
     LookupResponse, MESH_VERSION, Network, Refusal, Socket, Sought, TrustSync,
 };
 use homing_core::ports::wire::{ForwarderReady, Ipv4Endpoint, Offer, PortMessage, Ready};
+use homing_types::cbor::{self, CborError};
+use homing_types::limits::{MESSAGE_BYTES_MAX, RECORD_BYTES_MAX, RECORDS_PER_MESSAGE_MAX};
+use homing_types::sign1::{self, Domain};
+use homing_types::{AgentRecord, IdentityKey, InstanceId, NodeId, Seq, Wall};
 use proptest::prelude::*;
 use serde_json::json;
 
@@ -90,8 +90,8 @@ fn messages() -> Vec<(&'static str, Message)> {
         seen: None,
     };
     let request = Request {
-        fleet: homing_base::fleet::FleetId(IdentityKey::from_seed([2; 32]).public()),
-        digest: homing_base::fleet::NoticeId::of(&[]),
+        fleet: homing_types::fleet::FleetId(IdentityKey::from_seed([2; 32]).public()),
+        digest: homing_types::fleet::NoticeId::of(&[]),
         endpoint: InstanceId([0x22; 32]),
         proof: Some(proof()),
         known: Seq(7),
@@ -171,7 +171,7 @@ fn messages() -> Vec<(&'static str, Message)> {
         (
             "keys: query",
             Message::Keys(
-                KeyMessage::Query(vec![(NodeId([0x33; 32]), homing_base::Generation(7))]).encode(),
+                KeyMessage::Query(vec![(NodeId([0x33; 32]), homing_types::Generation(7))]).encode(),
             ),
         ),
         (
@@ -285,11 +285,11 @@ proptest! {
 
 #[test]
 fn fleet_messages_match_their_vectors() {
-    use homing_base::fleet::{FleetId, NoticeId};
     use homing_core::fleets::wire::{
         Addresses, Census, Edition, Exchange, Fellow, Fingerprint, FleetHello, FleetMessage,
         Listing, StandIns, Summary,
     };
+    use homing_types::fleet::{FleetId, NoticeId};
 
     let (fleet, digest, member) = (FleetId(key().public()), NoticeId([7; 16]), key().node_id());
     let opaque = || vec![0xd2].into();
@@ -322,8 +322,8 @@ fn fleet_messages_match_their_vectors() {
     draining.presence.down = Some(vec!["web".parse().unwrap()]);
     let copy = Listing { confirmation: Some(opaque()), ..listing.clone() };
     let edition =
-        Edition { member, from: homing_base::Wall(2), signed: homing_base::Wall(1), left: false };
-    let census = Census { at: homing_base::Wall(2), members: 3 };
+        Edition { member, from: homing_types::Wall(2), signed: homing_types::Wall(1), left: false };
+    let census = Census { at: homing_types::Wall(2), members: 3 };
     let addresses = Addresses { direct: vec![([192, 0, 2, 1], 4433).into()], since: None };
     let settled = Addresses { since: Some(census.at), ..addresses.clone() };
     let addressed = Listing { addresses: Some(settled.clone()), ..listing.clone() };

@@ -6,5 +6,5 @@ mod gossip;
 mod mail;
 mod mesh;
 mod sessions;
-#[path = "../../../homing-base/tests/formats/vectors_file.rs"]
+#[path = "../../../homing-types/tests/formats/vectors_file.rs"]
 mod vectors_file;

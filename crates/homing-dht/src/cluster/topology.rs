@@ -3,7 +3,7 @@
 use std::collections::VecDeque;
 use std::time::Duration;
 
-use homing_base::Mono;
+use homing_types::Mono;
 
 use super::{Bounds, Changes, Leaf};
 

@@ -10,7 +10,7 @@ mod wire;
 use std::net::SocketAddr;
 use std::time::Duration;
 
-use homing_base::{AgentRecord, IdentityKey, InstanceId, Mono, NodeId, Now, Record, Seq, Wall};
+use homing_types::{AgentRecord, IdentityKey, InstanceId, Mono, NodeId, Now, Record, Seq, Wall};
 
 use super::wire::WireMessage;
 use super::*;

@@ -58,12 +58,12 @@ fn an_address_finds_the_record_whose_node_id_it_abbreviates() {
     for n in 1..50 {
         put(&mut values, n, 1, 9, at(0));
     }
-    let address = homing_base::Address::of(&id(7));
+    let address = homing_types::Address::of(&id(7));
     let found: Vec<_> = values.find(&Slot::address(&address), at(0)).map(Record::node_id).collect();
     assert_eq!(found, [id(7)]);
 }
 
-fn planner() -> homing_base::Name {
+fn planner() -> homing_types::Name {
     "planner".parse().expect("a name")
 }
 

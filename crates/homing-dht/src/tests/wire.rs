@@ -67,7 +67,7 @@ fn an_answer_with_twenty_contacts_fits_its_bound() {
 
 /// Returns a relay-only contact with a realistically long URL.
 fn behind_relay(n: u16) -> Contact<Reach> {
-    let relay: homing_base::RelayRef =
+    let relay: homing_types::RelayRef =
         format!("https://relay-{n:05}.eu-central.example.org:443/").parse().expect("a relay");
     let instance = InstanceId([1; 32]);
     Contact { id: id(n), place: Reach { instance, direct: None, relay: Some(Arc::new(relay)) } }

@@ -9,7 +9,7 @@ use homing_control::agent::AgentHandle;
 use homing_core::Command;
 use homing_core::io::ReferenceCommand;
 use homing_dht::mode::{Advisor, Measurements, SETTING_NAME};
-use homing_system::{boxed, clock};
+use homing_os::{boxed, clock};
 
 /// The sampling interval, shortened if the configured hold time is short.
 const CHECK_INTERVAL: Duration = Duration::from_secs(60);

@@ -11,13 +11,13 @@
 use std::time::Duration;
 
 use homing_api::ApiError;
-use homing_base::{NodeId, Reference};
 use homing_control::agent::AgentHandle;
 use homing_core::io::{ReferenceCommand, ReferenceKey};
 use homing_core::{Answer, Command};
 use homing_dht::Mode;
 use homing_dht::mode::SETTING_NAME;
-use homing_system::boxed;
+use homing_os::boxed;
+use homing_types::{NodeId, Reference};
 
 /// The polling interval. It grows in large networks to keep the load on the replicas constant.
 const POLL_INTERVAL: Duration = Duration::from_secs(60);

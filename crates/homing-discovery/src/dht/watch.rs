@@ -5,12 +5,12 @@
 
 use std::time::Duration;
 
-use homing_base::{Mono, Now};
 use homing_control::events::Events;
 use homing_control::problem::silence::Addresses;
 use homing_core::Agent;
 use homing_core::view::{DhtContactView, DhtView};
 use homing_home::health::Health;
+use homing_types::{Mono, Now};
 
 /// The sampling interval while joining, when a user is likely to be waiting.
 const CHECK_INTERVAL_JOINING: Duration = Duration::from_secs(1);

@@ -16,13 +16,13 @@ use hickory_proto::rr::rdata::opt::EdnsOption;
 use hickory_proto::rr::rdata::{AAAA, PTR, SOA};
 use hickory_proto::rr::{DNSClass, Name, RData, Record, RecordType};
 use homing_api::Code;
-use homing_base::fleet::{MemberName, TagRef};
-use homing_base::{Address, NodeId, Now, Service};
 use homing_core::Agent;
 use homing_core::access::Relation;
 use homing_core::io::{Failure, FleetCause, PeerRef, TrustState};
 use homing_home::config::DnsScope;
 use homing_streams::dialer::Dialer;
+use homing_types::fleet::{MemberName, TagRef};
+use homing_types::{Address, NodeId, Now, Service};
 
 use super::limits::{
     NEGATIVE_TTL_S, REASON_CHARS_MAX, RESOLVE_MAX, TAG_TTL_S, TTL_S_MAX, UDP_BYTES_MAX,
@@ -83,7 +83,7 @@ impl Reply {
 struct ResolvedAgent {
     address: Address,
     /// Its local name, if that is unambiguous.
-    name: Option<homing_base::Name>,
+    name: Option<homing_types::Name>,
     ttl_s: u32,
 }
 
@@ -142,7 +142,7 @@ impl Responder {
         }
     }
 
-    async fn is_fleet(&self, name: homing_base::Name) -> bool {
+    async fn is_fleet(&self, name: homing_types::Name) -> bool {
         let now = self.dialer.agent.now();
         let known = move |agent: &Agent| agent.fleets(now).iter().any(|f| *f.ledger.name() == name);
         self.dialer.agent.query(known).await.unwrap_or_default()
@@ -158,7 +158,7 @@ impl Responder {
 
     /// Answers with the member that gets the next call. A fleet named `tag` takes precedence.
     async fn tagged(&self, query: &Query, tag: TagRef, service: &Service) -> Reply {
-        let fleet: homing_base::Name = BY_TAG.parse().expect("a valid name");
+        let fleet: homing_types::Name = BY_TAG.parse().expect("a valid name");
         if tag.fleet.is_none() && self.is_fleet(fleet.clone()).await {
             let member = MemberName { member: tag.tag, fleet };
             return self.forward(query, PeerRef::Member(member)).await;
@@ -258,10 +258,10 @@ fn found(
     agent: &Agent,
     now: Now,
     id: NodeId,
-    name: Option<homing_base::Name>,
-    expires: Option<homing_base::Wall>,
+    name: Option<homing_types::Name>,
+    expires: Option<homing_types::Wall>,
 ) -> ResolvedAgent {
-    let means = |name: &homing_base::Name| {
+    let means = |name: &homing_types::Name| {
         agent.resolve_locally(now, &PeerRef::Name(name.clone())).is_ok_and(|peer| peer == id)
     };
     let left = expires.map_or(Duration::ZERO, |end| end.since(now.wall)).as_secs();

@@ -14,8 +14,8 @@ use std::sync::Arc;
 
 use homing_home::config::DnsConfig;
 use homing_http::server::Acceptor;
+use homing_os::{boxed, task};
 use homing_streams::dialer::Dialer;
-use homing_system::{boxed, task};
 use parking_lot::Mutex;
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::{TcpListener, TcpStream, UdpSocket};

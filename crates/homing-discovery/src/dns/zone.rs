@@ -13,9 +13,9 @@
 use std::net::Ipv6Addr;
 
 use hickory_proto::rr::Name;
-use homing_base::fleet::{MemberName, TagRef};
-use homing_base::{Address, Service};
 use homing_core::io::PeerRef;
+use homing_types::fleet::{MemberName, TagRef};
+use homing_types::{Address, Service};
 
 /// The forward zone, top-level label first.
 const NAMES: [&str; 2] = ["internal", "agent"];

@@ -14,11 +14,11 @@ use std::net::IpAddr;
 use std::task::Poll;
 use std::time::Duration;
 
-use homing_base::IdentityKey;
-use homing_base::rate::Bucket;
 use homing_control::agent::AgentHandle;
 use homing_core::Command;
 use homing_core::io::{LanRequest, LeadCommand};
+use homing_types::IdentityKey;
+use homing_types::rate::Bucket;
 use tokio::io::ReadBuf;
 use tokio::net::UdpSocket;
 use tokio::sync::mpsc;

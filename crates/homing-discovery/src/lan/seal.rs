@@ -7,7 +7,7 @@
 //! a restart. <https://eprint.iacr.org/2021/509> proves this joint use secure.
 
 use ed25519_dalek::{SigningKey, VerifyingKey};
-use homing_base::{IdentityKey, PublicKey};
+use homing_types::{IdentityKey, PublicKey};
 use ring::aead::{Aad, CHACHA20_POLY1305, LessSafeKey, Nonce, UnboundKey};
 use ring::hkdf::{HKDF_SHA256, Salt};
 use ring::rand::{SecureRandom, SystemRandom};

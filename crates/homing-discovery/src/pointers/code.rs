@@ -1,10 +1,10 @@
 //! Finds the agent behind a code.
 
 use homing_api::{ApiError, Code, HOMING};
-use homing_base::NodeId;
-use homing_base::pointer::{Pointer, PointerKey};
 use homing_core::{Agent, Failure};
-use homing_system::boxed;
+use homing_os::boxed;
+use homing_types::NodeId;
+use homing_types::pointer::{Pointer, PointerKey};
 use tokio::time::{sleep, timeout};
 
 use super::Pointers;

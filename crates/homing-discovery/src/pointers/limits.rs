@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use homing_base::backoff::Backoff;
+use homing_types::backoff::Backoff;
 
 /// The time for one request.
 pub(super) const REQUEST_MAX: Duration = Duration::from_secs(5);

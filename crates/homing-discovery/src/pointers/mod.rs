@@ -12,13 +12,13 @@ use std::collections::VecDeque;
 use std::sync::Arc;
 
 use futures_util::future::join_all;
-use homing_base::pointer::{Pointer, PointerKey};
-use homing_base::{IdentityKey, NodeId};
 use homing_control::agent::AgentHandle;
 use homing_core::io::LeadCommand;
 use homing_core::{Answer, Command};
 use homing_home::config::PublicServers;
 use homing_home::health::Health;
+use homing_types::pointer::{Pointer, PointerKey};
+use homing_types::{IdentityKey, NodeId};
 use parking_lot::Mutex;
 use tokio::sync::Notify;
 use tokio::time::sleep;

@@ -2,9 +2,9 @@
 
 use std::sync::Arc;
 
-use homing_base::IdentityKey;
-use homing_base::pointer::{POINTER_RELAYS_MAX, Pointer, PointerKey};
 use homing_home::health::Health;
+use homing_types::IdentityKey;
+use homing_types::pointer::{POINTER_RELAYS_MAX, Pointer, PointerKey};
 use tokio::time::{sleep, timeout};
 use tracing::{debug, info};
 

@@ -2,10 +2,10 @@
 
 use std::sync::OnceLock;
 
-use homing_base::pointer::{PAYLOAD_BYTES_MAX, Pointer, PointerKey};
-use homing_base::with_causes;
 use homing_http::Outbound;
 use homing_http::client::read_body;
+use homing_types::pointer::{PAYLOAD_BYTES_MAX, Pointer, PointerKey};
+use homing_types::with_causes;
 use reqwest::{Client, Method, RequestBuilder, StatusCode, Url, header};
 
 use super::limits::REQUEST_MAX;

@@ -10,10 +10,10 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use homing_base::Record;
 use homing_control::agent::AgentHandle;
 use homing_core::{Agent, Command};
 use homing_registry::storage::{Storage, Summary};
+use homing_types::Record;
 use tokio::sync::{Notify, mpsc};
 
 /// Maximum queued records; an overflow triggers a comparison with the database.

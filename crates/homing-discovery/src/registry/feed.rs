@@ -7,11 +7,11 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use homing_api::events::Event;
-use homing_base::{NodeId, Record};
 use homing_control::agent::AgentHandle;
+use homing_os::boxed;
 use homing_registry::entity::Source;
 use homing_registry::http::Registry;
-use homing_system::boxed;
+use homing_types::{NodeId, Record};
 use tokio::sync::Notify;
 use tokio::sync::broadcast::Receiver;
 use tokio::sync::broadcast::error::RecvError;

@@ -2,12 +2,12 @@
 
 use std::collections::BTreeMap;
 
-use homing_base::fleet::Membership;
-use homing_base::{NodeId, Now, Record, Service};
 use homing_core::Agent;
 use homing_core::io::{FleetView, RosterEntry};
 use homing_registry::http::REGISTRY_SERVICE;
 use homing_registry::members::{Member, Members};
+use homing_types::fleet::Membership;
+use homing_types::{NodeId, Now, Record, Service};
 
 /// Returns whether the agent may list a fleet, which it may not once its membership has ended.
 #[must_use]

@@ -6,8 +6,6 @@ use std::time::Duration;
 
 use async_trait::async_trait;
 use homing_api::{ApiError, Code};
-use homing_base::fleet::{FleetId, Membership};
-use homing_base::{InstanceId, IpnsName, IpnsRecord, NodeId, Record, Reference, Service};
 use homing_core::audit::Hash;
 use homing_core::audit::witness::{self, CosignError};
 use homing_core::io::{self, PeerHint, PeerRef};
@@ -20,6 +18,8 @@ use homing_registry::network::{
     Cosigning, Found, Layer, Network, NetworkError, NetworkPeer, NetworkStats, Submission, Tunnel,
 };
 use homing_streams::dialer::Dialer;
+use homing_types::fleet::{FleetId, Membership};
+use homing_types::{InstanceId, IpnsName, IpnsRecord, NodeId, Record, Reference, Service};
 
 use super::announcer::Announcer;
 use super::members;

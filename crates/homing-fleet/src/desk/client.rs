@@ -3,11 +3,11 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
-use homing_base::fleet::{FleetId, Ledger, Membership, Notice, NoticeId};
-use homing_base::{IdentityKey, Mono, NodeId, PublicKey, RelayRef, Wall, cbor};
 use homing_core::io::RosterEntry;
-use homing_system::boxed;
+use homing_os::boxed;
 use homing_transport::relay_node;
+use homing_types::fleet::{FleetId, Ledger, Membership, Notice, NoticeId};
+use homing_types::{IdentityKey, Mono, NodeId, PublicKey, RelayRef, Wall, cbor};
 use minicbor::bytes::ByteVec;
 
 use super::wire::{

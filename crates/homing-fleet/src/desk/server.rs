@@ -2,11 +2,11 @@
 
 use std::collections::BTreeSet;
 
-use homing_base::fleet::limits::NEVER;
-use homing_base::fleet::{Body, FleetId, Invitation, Ledger, Notice, NoticeId};
-use homing_base::limits::CLOCK_SKEW_MAX;
-use homing_base::{NodeId, Now, Wall};
 use homing_core::fleets::Fleets;
+use homing_types::fleet::limits::NEVER;
+use homing_types::fleet::{Body, FleetId, Invitation, Ledger, Notice, NoticeId};
+use homing_types::limits::CLOCK_SKEW_MAX;
+use homing_types::{NodeId, Now, Wall};
 use minicbor::bytes::ByteVec;
 
 use super::wire::{Credential, Member, PAGE_MEMBERS_MAX, Proof, Reply, State};

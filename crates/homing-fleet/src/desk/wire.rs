@@ -1,9 +1,9 @@
 //! The messages between a signer and a relay's desk.
 
-use homing_base::fleet::limits::{LEDGER_BYTES_MAX, NOTICE_BYTES_MAX, NOTICES_MAX, SNAPSHOTS_MAX};
-use homing_base::fleet::{FleetId, NoticeId};
-use homing_base::{IdentityKey, NodeId, PublicKey, Wall, cbor, sign1};
 use homing_core::io::Presence;
+use homing_types::fleet::limits::{LEDGER_BYTES_MAX, NOTICE_BYTES_MAX, NOTICES_MAX, SNAPSHOTS_MAX};
+use homing_types::fleet::{FleetId, NoticeId};
+use homing_types::{IdentityKey, NodeId, PublicKey, Wall, cbor, sign1};
 use minicbor::bytes::ByteVec;
 use minicbor::{Decode, Encode};
 

@@ -3,11 +3,11 @@
 use data_encoding::HEXLOWER;
 use homing_api::fleets::FleetChange;
 use homing_api::{ApiError, Code, HOMING};
-use homing_base::fleet::limits::NEVER;
-use homing_base::fleet::{Body, FleetId, Invitation, Issuer, Ledger};
-use homing_base::{Name, PublicKey};
 use homing_home::identity_file;
-use homing_system::{boxed, clock};
+use homing_os::{boxed, clock};
+use homing_types::fleet::limits::NEVER;
+use homing_types::fleet::{Body, FleetId, Invitation, Issuer, Ledger};
+use homing_types::{Name, PublicKey};
 use rustls::pki_types::CertificateDer;
 use rustls::pki_types::pem::PemObject;
 use serde::Serialize;

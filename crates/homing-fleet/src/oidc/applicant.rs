@@ -7,11 +7,11 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 use homing_api::ApiError;
-use homing_base::fleet::{FleetError, FleetId};
-use homing_base::{IdentityKey, Mono, Name, Wall};
 use homing_control::agent::blocking;
 use homing_core::io::FleetView;
-use homing_system::clock;
+use homing_os::clock;
+use homing_types::fleet::{FleetError, FleetId};
+use homing_types::{IdentityKey, Mono, Name, Wall};
 use tracing::{info, warn};
 use zeroize::Zeroizing;
 

@@ -4,7 +4,7 @@ use std::fmt;
 use std::path::PathBuf;
 
 use homing_api::{ApiError, Code};
-use homing_system::{pasted, text_file};
+use homing_os::{pasted, text_file};
 use zeroize::Zeroizing;
 
 use super::code::{JoinCode, audience};

@@ -4,8 +4,8 @@ use std::fs::File;
 use std::path::PathBuf;
 
 use homing_api::ApiError;
-use homing_base::fleet::{FleetId, Ledger, Notice};
-use homing_base::{IdentityKey, Name, PublicKey};
+use homing_types::fleet::{FleetId, Ledger, Notice};
+use homing_types::{IdentityKey, Name, PublicKey};
 
 use crate::keyring::Keyring;
 

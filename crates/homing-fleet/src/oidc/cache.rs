@@ -6,10 +6,10 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use homing_api::words;
-use homing_base::fleet::Issuer;
-use homing_base::{Mono, PublicKey};
 use homing_control::agent::AgentHandle;
 use homing_home::health::{self, Health};
+use homing_types::fleet::Issuer;
+use homing_types::{Mono, PublicKey};
 use parking_lot::Mutex;
 use tracing::{info, warn};
 

@@ -1,6 +1,6 @@
 //! Matches a token's claims against a rule, and recognises rules that anyone could meet.
 
-use homing_base::fleet::Issuer;
+use homing_types::fleet::Issuer;
 use serde_json::Value;
 
 /// Claims that say nothing about whose workload it is.
@@ -109,7 +109,7 @@ fn matches(value: &Value, wanted: &str) -> bool {
 
 #[cfg(test)]
 mod tests {
-    use homing_base::PublicKey;
+    use homing_types::PublicKey;
     use serde_json::json;
 
     use super::*;

@@ -5,10 +5,10 @@ use std::str::FromStr;
 
 use data_encoding::BASE32_NOPAD;
 use homing_api::{ApiError, Code};
-use homing_base::fleet::limits::TOKEN_CHARS_MAX;
-use homing_base::fleet::{FleetId, Invitation, Ledger, Notice};
-use homing_base::limits::RELAYS_MAX;
-use homing_base::{RelayRef, cbor};
+use homing_types::fleet::limits::TOKEN_CHARS_MAX;
+use homing_types::fleet::{FleetId, Invitation, Ledger, Notice};
+use homing_types::limits::RELAYS_MAX;
+use homing_types::{RelayRef, cbor};
 use minicbor::bytes::ByteVec;
 use minicbor::{Decode, Encode};
 

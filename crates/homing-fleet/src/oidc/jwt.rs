@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use homing_base::Wall;
+use homing_types::Wall;
 use jsonwebtoken::crypto::{CryptoProvider, JwtVerifier, KeyUtils};
 use jsonwebtoken::dangerous::insecure_decode;
 use jsonwebtoken::errors::{Error, ErrorKind};

@@ -1,8 +1,8 @@
 //! Fetches the keys of the issuers that a fleet has signed.
 
-use homing_base::fleet::Issuer;
-use homing_base::with_causes;
 use homing_http::Outbound;
+use homing_types::fleet::Issuer;
+use homing_types::with_causes;
 use serde_json::Value;
 use url::{Host, Url};
 

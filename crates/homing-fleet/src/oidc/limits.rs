@@ -2,8 +2,8 @@
 
 use std::time::Duration;
 
-use homing_base::backoff::Backoff;
-use homing_base::fleet::limits::LEDGER_BYTES_MAX;
+use homing_types::backoff::Backoff;
+use homing_types::fleet::limits::LEDGER_BYTES_MAX;
 
 /// Maximum size of an OIDC token; those of Kubernetes, GitHub and Google have less than 3 KiB.
 pub(crate) const TOKEN_BYTES_MAX: usize = 8 * 1_024;

@@ -4,9 +4,9 @@ use std::collections::BTreeMap;
 use std::path::PathBuf;
 
 use homing_api::ApiError;
-use homing_base::fleet::FleetId;
 use homing_home::home::Home;
-use homing_system::text_file;
+use homing_os::text_file;
+use homing_types::fleet::FleetId;
 use serde::{Deserialize, Serialize};
 
 use super::application::Application;

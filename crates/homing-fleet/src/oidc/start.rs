@@ -12,14 +12,14 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 use homing_api::{ApiError, Code};
-use homing_base::fleet::FleetId;
-use homing_base::{IdentityKey, Name, Now};
 use homing_core::fleets::Fleets;
 use homing_core::io::{FleetView, TokenRelays};
 use homing_home::config::Settings;
 use homing_home::health::Health;
 use homing_home::home::Home;
-use homing_system::boxed;
+use homing_os::boxed;
+use homing_types::fleet::FleetId;
+use homing_types::{IdentityKey, Name, Now};
 use tokio::sync::Notify;
 use tracing::warn;
 

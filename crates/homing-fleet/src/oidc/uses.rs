@@ -9,8 +9,8 @@ use std::path::Path;
 
 use data_encoding::HEXLOWER;
 use homing_api::{ApiError, Code};
-use homing_base::{NodeId, Wall};
 use homing_control::problem::fleet as problem;
+use homing_types::{NodeId, Wall};
 use parking_lot::Mutex;
 
 use super::jwt::Jwt;

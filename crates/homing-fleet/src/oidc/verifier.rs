@@ -5,13 +5,13 @@ use std::sync::Arc;
 
 use futures_util::future::join_all;
 use homing_api::ApiError;
-use homing_base::fleet::limits::TOKEN_POLICY_BYTES_MAX;
-use homing_base::fleet::{FleetError, FleetId, Issuer, Ledger, Notice};
-use homing_base::{PublicKey, RelayRef};
 use homing_control::agent::{AgentHandle, blocking};
+use homing_os::task::SpawnBoxed;
 use homing_streams::dialer::Dialer;
-use homing_system::task::SpawnBoxed;
 use homing_transport::OwnRelay;
+use homing_types::fleet::limits::TOKEN_POLICY_BYTES_MAX;
+use homing_types::fleet::{FleetError, FleetId, Issuer, Ledger, Notice};
+use homing_types::{PublicKey, RelayRef};
 use minicbor::bytes::ByteVec;
 use tokio::task::JoinSet;
 use tracing::{debug, info, warn};

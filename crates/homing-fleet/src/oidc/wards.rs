@@ -1,9 +1,9 @@
 //! Chooses the fleets for which a trusted relay decides OIDC applications.
 
-use homing_base::RelayRef;
-use homing_base::fleet::{FleetId, Ledger};
 use homing_home::home::Home;
 use homing_streams::dialer::Dialer;
+use homing_types::RelayRef;
+use homing_types::fleet::{FleetId, Ledger};
 
 use super::authority::{Authority, KeySource};
 
@@ -45,9 +45,9 @@ fn serves(relay: &RelayRef, listed: &[FleetId], ledger: &Ledger) -> bool {
 
 #[cfg(test)]
 mod tests {
-    use homing_base::fleet::limits::NEVER;
-    use homing_base::fleet::{Invitation, Issuer};
-    use homing_base::{IdentityKey, Wall};
+    use homing_types::fleet::limits::NEVER;
+    use homing_types::fleet::{Invitation, Issuer};
+    use homing_types::{IdentityKey, Wall};
 
     use super::*;
 

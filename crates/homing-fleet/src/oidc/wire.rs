@@ -2,10 +2,10 @@
 //! everyone but one signing key.
 
 use ed25519_dalek::{SigningKey, VerifyingKey};
-use homing_base::fleet::FleetId;
-use homing_base::{IdentityKey, PublicKey, RelayRef, Wall, cbor, sign1};
-use homing_system::random::random_seed;
+use homing_os::random::random_seed;
 use homing_transport::{OwnRelay, relay_node};
+use homing_types::fleet::FleetId;
+use homing_types::{IdentityKey, PublicKey, RelayRef, Wall, cbor, sign1};
 use minicbor::bytes::{ByteArray, ByteVec};
 use minicbor::{Decode, Encode};
 use ring::aead::{Aad, CHACHA20_POLY1305, LessSafeKey, NONCE_LEN, Nonce};
@@ -283,8 +283,8 @@ mod tests {
 
     #[test]
     fn a_working_key_applies_for_its_root_with_the_largest_token() {
-        let root = homing_base::RootKey::from_seed([4; 32]);
-        let theft = homing_base::root::Predecessor { stolen: true, ..Default::default() };
+        let root = homing_types::RootKey::from_seed([4; 32]);
+        let theft = homing_types::root::Predecessor { stolen: true, ..Default::default() };
         let working = root.issue(Wall(1 << 41), [6; 32], theft).unwrap();
         for (member, is_accepted) in [(root.public(), true), (working.signing_key(), false)] {
             let token = "a".repeat(super::super::limits::TOKEN_BYTES_MAX);

@@ -5,12 +5,12 @@ use std::time::Duration;
 use futures_util::StreamExt;
 use futures_util::stream::FuturesUnordered;
 use homing_api::{ApiError, Code};
-use homing_base::fleet::{FleetError, Ledger, Notice, Token, short_key};
-use homing_base::{IdentityKey, Name, PublicKey, RelayRef};
 use homing_control::problem::fleet as problem;
 use homing_core::io::FleetView;
 use homing_home::identity_file;
-use homing_system::{boxed, clock};
+use homing_os::{boxed, clock};
+use homing_types::fleet::{FleetError, Ledger, Notice, Token, short_key};
+use homing_types::{IdentityKey, Name, PublicKey, RelayRef};
 use minicbor::bytes::ByteVec;
 use tracing::{info, warn};
 use zeroize::Zeroizing;
@@ -257,7 +257,7 @@ impl Workload<'_> {
         ledger.check_standing(self.key.node_id(), &confirmation)?;
         let mut token = Token::personal(ledger, &confirmation)?;
         relays.retain(RelayRef::is_well_formed);
-        relays.truncate(homing_base::limits::RELAYS_MAX);
+        relays.truncate(homing_types::limits::RELAYS_MAX);
         token.relays = relays;
         Ok(token)
     }

@@ -1,7 +1,7 @@
 //! The desk's messages, and whom a relay answers.
 
-use homing_base::fleet::{Body, FleetId, Ledger, Notice};
-use homing_base::{IdentityKey, NodeId, Wall, cbor};
+use homing_types::fleet::{Body, FleetId, Ledger, Notice};
+use homing_types::{IdentityKey, NodeId, Wall, cbor};
 
 use super::world::key;
 use crate::desk::server;

@@ -4,12 +4,12 @@ use std::cell::{Cell, RefCell};
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-use homing_base::fleet::{FleetId, Ledger, Token};
-use homing_base::{IdentityKey, Mono, Name, NodeId, Now, Wall, cbor};
 use homing_core::fleets::wire::FleetMessage;
 use homing_core::fleets::{Fleets, FleetsOutput, Need, PeerInfo};
 use homing_core::io::{FleetView, RequestId, RosterEntry};
 use homing_core::message::LookupKey;
+use homing_types::fleet::{FleetId, Ledger, Token};
+use homing_types::{IdentityKey, Mono, Name, NodeId, Now, Wall, cbor};
 
 use crate::desk::server;
 use crate::desk::wire::{Reply, Request};

@@ -14,7 +14,7 @@ use std::net::SocketAddr;
 
 use homing_api::{ApiError, Code};
 #[cfg(target_os = "linux")]
-use homing_system::sockets::Query;
+use homing_os::sockets::Query;
 
 use table::{Source, Table};
 

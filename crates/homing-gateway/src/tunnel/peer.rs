@@ -12,8 +12,8 @@ use std::sync::Arc;
 
 use homing_api::ApiError;
 use homing_api::streams::Reads;
-use homing_base::NodeId;
 use homing_retry::{Call, CallLimit};
+use homing_types::NodeId;
 use tokio::io::{AsyncRead, AsyncReadExt, AsyncWrite, AsyncWriteExt};
 use tokio::sync::oneshot;
 use tokio::time::{Instant, sleep_until};

@@ -1,7 +1,7 @@
 //! What the requests of one tunnel have in common: its first stream, and the member behind it.
 
-use homing_base::NodeId;
 use homing_retry::Call;
+use homing_types::NodeId;
 use parking_lot::Mutex;
 use tokio::time::Instant;
 

@@ -7,7 +7,7 @@ mod two;
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-use homing_base::{AgentRecord, IdentityKey, InstanceId, Mono, NodeId, Now, Record, Seq, Wall};
+use homing_types::{AgentRecord, IdentityKey, InstanceId, Mono, NodeId, Now, Record, Seq, Wall};
 
 use super::wire::WireMessage;
 use super::*;

@@ -145,6 +145,6 @@ fn names_and_addresses_lead_to_records() {
     let mut both = vec![id(7), id(8)];
     both.sort_unstable();
     assert_eq!(node.table().claimants(at(1), &name), both);
-    assert_eq!(node.table().by_address(&homing_base::Address::of(&id(7))), Some(id(7)));
+    assert_eq!(node.table().by_address(&homing_types::Address::of(&id(7))), Some(id(7)));
     assert!(node.table().claimants(at(2 * HOUR), &name).is_empty());
 }

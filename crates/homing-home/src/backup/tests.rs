@@ -35,7 +35,7 @@ fn kept(text: &str) -> Vec<Vec<u8>> {
     texts.into_iter().map(String::into_bytes).chain([utf_16, marked]).collect()
 }
 
-fn identity_in(bytes: &[u8]) -> Option<homing_base::PublicKey> {
+fn identity_in(bytes: &[u8]) -> Option<homing_types::PublicKey> {
     identity_file::parse(Path::new("copy"), bytes).ok().map(|key| key.public())
 }
 

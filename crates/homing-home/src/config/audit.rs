@@ -2,12 +2,12 @@
 
 use std::time::Duration;
 
-use homing_audit::Quota;
+use homing_audit_log::Quota;
 use homing_core::audit::NoteKey;
 use homing_core::audit::limits::EXTERNAL_WITNESSES_MAX;
 use homing_core::audit::note::KeyType;
 use homing_core::io::PeerRef;
-use homing_system::spelling;
+use homing_os::spelling;
 
 use super::anchor::url;
 use super::error::ConfigError;

@@ -21,7 +21,7 @@ use homing_api::ApiError;
 use homing_api::documents::ExposeRequest;
 use homing_api::exposures::Target;
 use homing_api::shown::{self, HIDDEN, Reader};
-use homing_base::Service;
+use homing_types::Service;
 use nix::unistd::{AccessFlags, access};
 
 use crate::flags::{ServiceArgs, absolute};

@@ -3,11 +3,11 @@
 
 use std::time::Duration;
 
-use homing_base::NodeId;
 use homing_core::io::{DhtRole, DhtSettings};
 use homing_dht::Mode;
 use homing_dht::cluster::Bounds;
 use homing_dht::limits::{ALPHA_LAST, K, K_MAX, K_MIN};
+use homing_types::NodeId;
 
 use super::error::ConfigError;
 use super::layers::{Layers, one_of};

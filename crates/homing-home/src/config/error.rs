@@ -2,8 +2,8 @@
 
 use std::path::PathBuf;
 
-use homing_base::text::EncodingError;
-use homing_system::text_file::TextFileError;
+use homing_os::text_file::TextFileError;
+use homing_types::text::EncodingError;
 
 use super::keys::Key;
 use super::value::{Origin, cut};

@@ -2,9 +2,9 @@
 //!
 //! They do not fail [`Settings::parse`], so that related keys can be set one at a time.
 
-use homing_base::limits::SERVICES_MAX;
-use homing_base::{IpnsName, ReferenceName};
 use homing_core::limits::SEEDS_MAX;
+use homing_types::limits::SERVICES_MAX;
+use homing_types::{IpnsName, ReferenceName};
 
 use super::anchor::{self, AnchorKind};
 use super::error::ConfigError;

@@ -221,12 +221,12 @@ impl Key {
                 _ => None,
             },
             Kind::Number if self.name.ends_with("_seconds") => {
-                let duration = homing_base::time::parse_duration(text).ok()?;
+                let duration = homing_types::time::parse_duration(text).ok()?;
                 (duration.subsec_nanos() == 0).then_some(Value::Number(duration.as_secs()))
             }
             Kind::Number => text.parse().ok().map(Value::Number),
             Kind::List if self.name == "peers" => {
-                Some(Value::List(homing_system::spelling::peer_list(text)))
+                Some(Value::List(homing_os::spelling::peer_list(text)))
             }
             Kind::List => {
                 let parts = text.split([',', ' ', '\n']).map(str::trim).filter(|p| !p.is_empty());

@@ -6,10 +6,10 @@ use std::path::{Path, PathBuf};
 use std::str::FromStr;
 use std::time::Duration;
 
-use homing_base::Ticket;
-use homing_base::record::UnverifiedRecord;
 use homing_core::io::PeerHint;
-use homing_system::spelling;
+use homing_os::spelling;
+use homing_types::Ticket;
+use homing_types::record::UnverifiedRecord;
 
 use super::error::{ConfigError, unknown};
 use super::keys::{KEYS, Key};
@@ -204,7 +204,7 @@ pub(super) fn parsed<T: FromStr<Err: fmt::Display>>(text: &str) -> Result<T, Str
 
 /// Parses a duration between one second and ten years.
 pub(super) fn duration(text: &str) -> Result<Duration, String> {
-    let duration = homing_base::time::parse_duration(text).map_err(|e| e.to_string())?;
+    let duration = homing_types::time::parse_duration(text).map_err(|e| e.to_string())?;
     let allowed = (1..=3_650 * 86_400).contains(&duration.as_secs());
     allowed.then_some(duration).ok_or_else(|| "expected 1s to 3650d".to_owned())
 }

@@ -5,7 +5,7 @@
 use std::io::ErrorKind;
 
 use homing_http::Variables;
-use homing_system::text_file::{self, TextFileError};
+use homing_os::text_file::{self, TextFileError};
 
 use super::error::ConfigError;
 use super::{file, reader};

@@ -3,9 +3,9 @@
 use std::fmt;
 use std::str::FromStr;
 
-use homing_base::RelayRef;
-use homing_base::limits::RELAYS_MAX;
-use homing_base::relay::RelayParseError;
+use homing_types::RelayRef;
+use homing_types::limits::RELAYS_MAX;
+use homing_types::relay::RelayParseError;
 
 use super::anchor;
 use super::audit::AuditSettings;

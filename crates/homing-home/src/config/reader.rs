@@ -3,7 +3,7 @@
 use std::io::ErrorKind;
 use std::path::Path;
 
-use homing_system::text_file::{self, TextFileError};
+use homing_os::text_file::{self, TextFileError};
 use toml_edit::{Array, DocumentMut, Item};
 
 use super::error::ConfigError;

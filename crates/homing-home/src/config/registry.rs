@@ -80,7 +80,7 @@ fn database(text: &str) -> Result<RegistryDatabase, String> {
 
 fn published(text: &str) -> Result<String, String> {
     match text.strip_prefix("tag:") {
-        Some(tag) => parsed::<homing_base::Name>(tag).map(|tag| tag.to_string()),
+        Some(tag) => parsed::<homing_types::Name>(tag).map(|tag| tag.to_string()),
         None if text == "*" => Ok(text.to_owned()),
         None => Err("expected tag:TAG, or * for all members".into()),
     }

@@ -3,8 +3,8 @@
 use std::net::SocketAddr;
 use std::path::PathBuf;
 
-use homing_base::fleet::FleetId;
-use homing_base::{NodeId, RelayRef};
+use homing_types::fleet::FleetId;
+use homing_types::{NodeId, RelayRef};
 
 use super::error::ConfigError;
 use super::layers::{Layers, one_of, parsed};

@@ -46,8 +46,7 @@ impl SavedFlags {
     pub fn reset(home: &Home) -> Result<(), ConfigError> {
         super::outbound::save(home, &homing_http::Variables::default())?;
         let path = home.saved_flags();
-        let text =
-            homing_system::text_file::read(&path, reader::FILE_BYTES_MAX).unwrap_or_default();
+        let text = homing_os::text_file::read(&path, reader::FILE_BYTES_MAX).unwrap_or_default();
         let mut flags = Self { path, values: Vec::new() };
         for line in text.lines().filter_map(|line| line.parse::<toml_edit::DocumentMut>().ok()) {
             if let Some(file) = line.get("identity").and_then(|item| item.as_str()) {
@@ -72,7 +71,7 @@ impl SavedFlags {
     /// Adds to the saved peers.
     pub fn add_peers(&mut self, text: &str) {
         let saved = self.values.iter().find(|(key, _)| key.name == PEERS);
-        let peers = merge(saved.map(|(_, value)| value), homing_system::spelling::peer_list(text));
+        let peers = merge(saved.map(|(_, value)| value), homing_os::spelling::peer_list(text));
         self.set(PEERS, &peers[peers.len().saturating_sub(PEERS_MAX)..].join(","));
     }
 

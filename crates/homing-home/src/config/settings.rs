@@ -7,12 +7,12 @@ use std::path::{Path, PathBuf};
 use std::time::Duration;
 
 use homing_api::drain::GRACE_MAX;
-use homing_base::limits::RECORD_LIFETIME_MAX;
-use homing_base::time::parse_duration;
-use homing_base::{Name, RelayRef, Service};
 use homing_congestion::Congestion;
 use homing_core::io::PeerHint;
-use homing_system::spelling;
+use homing_os::spelling;
+use homing_types::limits::RECORD_LIFETIME_MAX;
+use homing_types::time::parse_duration;
+use homing_types::{Name, RelayRef, Service};
 
 use super::anchor::AnchorConfig;
 use super::attest::AttestSettings;
@@ -245,7 +245,7 @@ fn grace(text: &str) -> Result<Duration, String> {
 fn log_level(text: &str) -> Result<String, String> {
     let expected =
         "expected error, warn, info, debug, trace, or directives such as info,iroh=debug";
-    homing_system::logs::filter(text).map(|_| text.to_owned()).map_err(|_| expected.to_owned())
+    homing_os::logs::filter(text).map(|_| text.to_owned()).map_err(|_| expected.to_owned())
 }
 
 fn record_lifetime(text: &str) -> Result<Duration, String> {

@@ -1,7 +1,7 @@
 //! Uses a ticket's relays in place of `--relay`, so that a ticket is enough to join.
 
-use homing_base::limits::RELAYS_MAX;
 use homing_core::io::PeerHint;
+use homing_types::limits::RELAYS_MAX;
 
 use crate::config::Settings;
 

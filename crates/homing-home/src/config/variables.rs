@@ -5,7 +5,7 @@
 
 use super::keys::{KEYS, nearest};
 
-pub use homing_system::restart::{RESTARTED, ROLLBACK};
+pub use homing_os::restart::{RESTARTED, ROLLBACK};
 
 const PREFIX: &str = "HOMING_";
 /// Holds the secret from which `homing key issue LABEL` derives a root.

@@ -5,8 +5,8 @@ use std::time::Duration;
 use clap::Args;
 use homing_api::attestation::{NO_REQUIREMENT, parse_requirement};
 use homing_api::{ApiError, Code};
-use homing_base::attestation::Requirement;
-use homing_base::time::parse_duration;
+use homing_types::attestation::Requirement;
+use homing_types::time::parse_duration;
 
 // The options that make up a requirement. A doc comment would replace the command's summary.
 #[allow(missing_docs)]

@@ -7,8 +7,8 @@ use homing_api::documents::{ExposeRequest, ServiceOptions};
 use homing_api::exposures::{Mode, Target};
 use homing_api::shown::HIDDEN;
 use homing_api::{ApiError, Code};
-use homing_base::{Service, ServiceProtocol};
-use homing_system::{env_file, text_file};
+use homing_os::{env_file, text_file};
+use homing_types::{Service, ServiceProtocol};
 
 use super::RequireArgs;
 

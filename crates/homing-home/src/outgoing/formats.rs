@@ -3,8 +3,8 @@
 //! A format's name alone proves nothing, since manuals and code have it too. A value must follow.
 
 use data_encoding::BASE32_NOPAD;
-use homing_base::fleet::Token;
-use homing_base::ticket::ShareTicket;
+use homing_types::fleet::Token;
+use homing_types::ticket::ShareTicket;
 use memchr::memmem;
 
 use super::secret::Secret;

@@ -7,7 +7,7 @@ use std::sync::Arc;
 
 use homing_api::documents::ServiceOptions;
 use homing_api::shown;
-use homing_base::text;
+use homing_types::text;
 use memchr::memmem;
 use parking_lot::Mutex;
 use zeroize::Zeroizing;

@@ -22,7 +22,7 @@ use std::fs::File;
 use std::io::{self, Seek};
 use std::path::Path;
 
-use homing_base::text;
+use homing_types::text;
 
 pub use self::excludes::Excludes;
 use self::in_use::InUse;

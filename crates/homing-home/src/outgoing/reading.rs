@@ -5,7 +5,7 @@ use std::io::{self, Read};
 use std::os::unix::fs::OpenOptionsExt;
 use std::path::Path;
 
-use homing_base::text;
+use homing_types::text;
 
 /// How much of a binary file is read, so that models and images cost little.
 const BINARY_BYTES_MAX: u64 = 16 * 1_024;

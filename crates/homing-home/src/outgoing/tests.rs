@@ -1,7 +1,7 @@
 use std::fs;
 
 use homing_api::documents::ServiceOptions;
-use homing_base::{IdentityKey, identity};
+use homing_types::{IdentityKey, identity};
 
 use super::*;
 use crate::backup::Backup;

@@ -5,7 +5,7 @@ use std::io::Read;
 use std::os::unix::fs::PermissionsExt;
 use std::path::{Path, PathBuf};
 
-use homing_base::{NodeId, Now};
+use homing_types::{NodeId, Now};
 use nix::unistd::{AccessFlags, access};
 use rusqlite::{Connection, OpenFlags};
 

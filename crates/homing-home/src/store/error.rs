@@ -3,9 +3,9 @@
 use std::path::PathBuf;
 
 use homing_api::{ApiError, Code};
-use homing_base::NodeId;
 use homing_core::io::StorageFault;
-use homing_system::disk::Disk;
+use homing_os::disk::Disk;
+use homing_types::NodeId;
 use rusqlite::{ErrorCode, ffi};
 
 use super::schema::SCHEMA_VERSION;

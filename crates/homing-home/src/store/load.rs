@@ -2,12 +2,12 @@
 
 use std::sync::Arc;
 
-use homing_base::statement::SignedStatement;
-use homing_base::{
-    InstanceId, Name, NodeId, Now, Record, UnverifiedRecord, UnverifiedStatement, Wall,
-};
 use homing_core::io::Stored;
 use homing_dht::{Contact, Reach};
+use homing_types::statement::SignedStatement;
+use homing_types::{
+    InstanceId, Name, NodeId, Now, Record, UnverifiedRecord, UnverifiedStatement, Wall,
+};
 use rusqlite::{Connection, Row};
 
 use super::sql::{WHENEVER, id_of, number_of, rows};

@@ -4,13 +4,13 @@
 //! placement of an outgoing message are rows of `meta`, so older versions can open the file. They
 //! take a copy for an undelivered message, which its recipient then discards as a duplicate.
 
-use homing_base::{MessageId, NodeId, Wall, cbor};
 use homing_core::io::{
     Addressee, Envelope, FileSource, InboxId, Incoming, MessageWrite, Outgoing, Placement,
     StoredMessages, StoredReceipt, Verdict,
 };
 use homing_core::messages::limits::BATCH_BYTES_MAX;
 use homing_core::messages::wire::is_well_formed;
+use homing_types::{MessageId, NodeId, Wall, cbor};
 use rusqlite::{Connection, Row, Transaction, params};
 use serde_json::{from_str, json};
 
@@ -192,7 +192,7 @@ mod tests {
         super::super::schema::prepare(&mut connection, "memory".as_ref()).unwrap();
         let t = connection.transaction().unwrap();
         let fleet =
-            homing_base::fleet::FleetId(homing_base::IdentityKey::from_seed([1; 32]).public());
+            homing_types::fleet::FleetId(homing_types::IdentityKey::from_seed([1; 32]).public());
         let meaning = homing_core::io::Meaning::of_member(fleet, NodeId([2; 32]), &[]);
         let id = message(0, Placement::Fixed).parcel.id;
         let earlier = Placement::Movable(Addressee::Tag("tag:db".parse().unwrap(), None));

@@ -29,8 +29,8 @@ use std::sync::Arc;
 use std::thread::JoinHandle;
 use std::time::Duration;
 
-use homing_base::{NodeId, Now};
 use homing_core::Batch;
+use homing_types::{NodeId, Now};
 use rusqlite::Connection;
 use tokio::sync::{mpsc, oneshot};
 

@@ -2,8 +2,8 @@
 
 use std::path::Path;
 
-use homing_base::{NodeId, Now, Record};
 use homing_core::io::Stored;
+use homing_types::{NodeId, Now, Record};
 
 use super::{check, load, schema};
 

@@ -7,7 +7,7 @@ use std::io::Write;
 use std::os::unix::fs::OpenOptionsExt;
 use std::path::Path;
 
-use homing_system::text_file;
+use homing_os::text_file;
 
 const FILE_NAME: &str = "last-port";
 

@@ -5,12 +5,12 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-use homing_base::{IpnsName, NodeId, Reference, Wall};
 use homing_core::io::{
     Keep, Kind, KnownReference, OwnReference, ReferenceKey, ReferenceWrite, Slot, StoredReferences,
     Version,
 };
 use homing_core::references::limits::HISTORY_MAX;
+use homing_types::{IpnsName, NodeId, Reference, Wall};
 use rusqlite::{Connection, Row, Transaction, params};
 
 use super::sql::{WHENEVER, number_of, rows, run, signed};

@@ -5,7 +5,7 @@
 
 use std::path::Path;
 
-use homing_base::NodeId;
+use homing_types::NodeId;
 use rusqlite::{Connection, OptionalExtension};
 
 use super::error::StoreError;

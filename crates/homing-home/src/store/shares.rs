@@ -1,8 +1,8 @@
 //! Stores the offers to lend a service. They are one row of `meta`, which older versions ignore.
 
 use data_encoding::BASE64;
-use homing_base::cbor;
 use homing_core::io::ShareOffer;
+use homing_types::cbor;
 use rusqlite::Connection;
 
 use super::schema;

@@ -1,6 +1,6 @@
 //! Runs statements and reads rows for the modules of the individual tables.
 
-use homing_base::{Mono, NodeId, Now, Wall};
+use homing_types::{Mono, NodeId, Now, Wall};
 use rusqlite::{Connection, Row, Transaction};
 
 /// The time at which rows are verified, so that they stay valid if the clock has been set back.

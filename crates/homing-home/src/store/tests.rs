@@ -1,12 +1,12 @@
 use std::assert_matches;
 
-use homing_base::statement::SignedStatement;
-use homing_base::{
+use homing_core::Write;
+use homing_dht::{Contact, Reach};
+use homing_types::statement::SignedStatement;
+use homing_types::{
     AgentRecord, IdentityKey, InstanceId, Mono, NodeId, Now, Record, RelayRef, Seq, Statement,
     StatementKind, Wall,
 };
-use homing_core::Write;
-use homing_dht::{Contact, Reach};
 
 use super::*;
 

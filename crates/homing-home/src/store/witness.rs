@@ -65,9 +65,9 @@ pub(super) fn load(
 
 #[cfg(test)]
 mod tests {
-    use homing_base::root::Predecessor;
-    use homing_base::{IdentityKey, RootKey, Wall};
     use homing_core::audit::{PURPOSE_LOG, origin};
+    use homing_types::root::Predecessor;
+    use homing_types::{IdentityKey, RootKey, Wall};
 
     use super::*;
 

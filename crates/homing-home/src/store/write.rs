@@ -3,9 +3,9 @@
 use std::net::SocketAddr;
 use std::sync::atomic::{AtomicU64, Ordering};
 
-use homing_base::{NodeId, Record};
 use homing_core::Write;
 use homing_dht::{Contact, Reach};
+use homing_types::{NodeId, Record};
 use rusqlite::{Connection, Transaction, TransactionBehavior, params};
 
 use super::sql::{run, signed};

@@ -9,10 +9,10 @@ use std::time::Duration;
 
 use futures_util::future::join_all;
 use homing_api::call_map::{CallMap, MapAgent, MapShare, MissingSummary};
-use homing_base::fleet::FleetId;
-use homing_base::{Mono, NodeId};
 use homing_streams::dialer::Dialer;
 use homing_streams::reports::{self, Reply};
+use homing_types::fleet::FleetId;
+use homing_types::{Mono, NodeId};
 use parking_lot::Mutex;
 use tokio::sync::{Semaphore, watch};
 

@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 
 use homing_api::call_map::{CallEdge, CallMap, MapAgent, ToolEdge};
 use homing_api::calls::Direction;
-use homing_base::{NodeId, Service};
+use homing_types::{NodeId, Service};
 
 use super::limits::EDGES_MAX;
 use super::summary::{Counts, Row};

@@ -12,15 +12,15 @@ use std::time::Duration;
 
 use homing_api::Stamp;
 use homing_api::calls::{Call, Direction};
-use homing_base::fleet::FleetId;
-use homing_base::{NodeId, Now, Service};
-use homing_calls::Observer;
+use homing_call_log::Observer;
 use homing_core::Agent;
 use homing_core::access::{Basis, Relation, Verdict};
 use homing_fleet::key_proof;
+use homing_os::boxed;
+use homing_os::clock::Clock;
 use homing_streams::dialer::Dialer;
-use homing_system::boxed;
-use homing_system::clock::Clock;
+use homing_types::fleet::FleetId;
+use homing_types::{NodeId, Now, Service};
 use parking_lot::Mutex;
 
 use summary::{Counts, Row, ShareEnd, Summary};

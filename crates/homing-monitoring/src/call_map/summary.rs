@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use homing_api::calls::{Call, CallKind, CallOutcome, Direction};
 use homing_api::{Code, Stamp};
-use homing_base::{Mono, NodeId, Service};
+use homing_types::{Mono, NodeId, Service};
 use serde::{Deserialize, Serialize};
 
 use super::limits::{
@@ -277,7 +277,7 @@ impl Summary {
 #[cfg(test)]
 mod tests {
     use homing_api::Stamp;
-    use homing_base::Wall;
+    use homing_types::Wall;
 
     use super::*;
 

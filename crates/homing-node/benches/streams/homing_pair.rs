@@ -3,8 +3,8 @@
 use std::time::Duration;
 
 use homing_api::documents::{ApproveRequest, HandshakeRequest};
-use homing_base::Service;
 use homing_node::Node;
+use homing_types::Service;
 
 use crate::Pair;
 

@@ -7,7 +7,7 @@ use homing_api::agent::Done;
 use homing_api::documents::Exposed;
 use homing_api::exposures::UnexposeRequest;
 use homing_control::own_record;
-use homing_proxy::exposure::HoldOptions;
+use homing_expose::exposure::HoldOptions;
 
 use super::answer::{Answer, ErrorResponse, body, json, parameters};
 use super::sse::{event, respond_after};

@@ -6,7 +6,7 @@ use futures_util::stream;
 use homing_api::documents::InboxList;
 use homing_api::messages::FollowReady;
 use homing_api::{ApiError, Code, Schema};
-use homing_base::Topic;
+use homing_types::Topic;
 use serde::Deserialize;
 
 use super::answer::{Answer, ErrorResponse, json, parameters};

@@ -30,8 +30,8 @@ use std::os::unix::fs::{FileTypeExt, PermissionsExt};
 use std::path::Path;
 use std::time::Duration;
 
-use homing_system::own_file::OwnFile;
-use homing_system::task;
+use homing_os::own_file::OwnFile;
+use homing_os::task;
 use tokio::net::UnixListener;
 use tokio::task::JoinHandle;
 

@@ -8,7 +8,7 @@ use axum::routing::{MethodFilter, MethodRouter, on};
 use futures_util::future::BoxFuture;
 use homing_api::documents;
 use homing_api::{ApiError, Code};
-use homing_base::MessageId;
+use homing_types::MessageId;
 use serde::Deserialize;
 
 use super::answer::{Answer, body, json, number, parameters};

@@ -18,7 +18,7 @@ use homing_api::operations::Kind;
 use homing_api::{ApiError, Code, HOMING, HomeFlag, OPERATIONS};
 use homing_home::descriptors::{self, Spares};
 use homing_http::server::{self, Acceptor};
-use homing_system::task;
+use homing_os::task;
 use hyper::Request;
 use hyper::body::Incoming;
 use hyper::header::UPGRADE;

@@ -6,7 +6,7 @@ use std::sync::Arc;
 use axum::body::Bytes;
 use axum::extract::rejection::{BytesRejection, QueryRejection};
 use axum::extract::{Query, State};
-use homing_proxy::exposure::Arrival;
+use homing_expose::exposure::Arrival;
 use parking_lot::Mutex;
 
 use crate::node::Node;

@@ -7,7 +7,7 @@ use homing_api::HomeFlag;
 use homing_api::tool_clients::ToolRequest;
 use homing_api::tools::ToolCall;
 use homing_control::problem::stopping;
-use homing_tools::progress;
+use homing_mcp_client::progress;
 
 use super::answer::{ErrorResponse, body};
 use super::sse::{event, respond};

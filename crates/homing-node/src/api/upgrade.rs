@@ -20,14 +20,14 @@ use homing_api::{
     ApiError, Code, HEADER_PEER, HEADER_PEER_ADDRESS, HEADER_PEER_NAME, HEADER_PROTOCOL,
     HEADER_STREAM, HomeFlag, Schema, UPGRADE_LISTENER, UPGRADE_PROTOCOL, UPGRADE_SOCKET, handover,
 };
-use homing_base::{Address, NodeId};
-use homing_proxy::exposure::{Arrival, ProxyConnection};
+use homing_expose::exposure::{Arrival, ProxyConnection};
+use homing_os::task;
 use homing_streams::call_limit::CallLimit;
 use homing_streams::forward::{Forward, HANDOVER_MAX, PlainConnection};
 use homing_streams::local::Local;
 use homing_streams::streams::Stream;
-use homing_system::task;
 use homing_transport::reset::ResetCause;
+use homing_types::{Address, NodeId};
 use hyper::upgrade::{OnUpgrade, Upgraded};
 use hyper_util::rt::TokioIo;
 use serde::Deserialize;
@@ -69,7 +69,7 @@ pub(super) async fn connect(
 ) -> Result<Response, ErrorResponse> {
     let switch = upgradable(&mut request, &[UPGRADE_PROTOCOL, UPGRADE_SOCKET, UPGRADE_LISTENER])?;
     let wanted: ConnectQuery = parameters(Query::try_from_uri(request.uri()))?;
-    let service = wanted.service.parse().map_err(|e: homing_base::name::LabelError| {
+    let service = wanted.service.parse().map_err(|e: homing_types::name::LabelError| {
         ApiError::new(Code::Usage, format!("{:?} is not a valid service name", wanted.service))
             .why(e.to_string())
     })?;

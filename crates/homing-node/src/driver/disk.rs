@@ -6,12 +6,12 @@
 use std::sync::Arc;
 
 use futures_util::future::BoxFuture;
-use homing_base::Wall;
+use homing_audit::audit::AuditLog;
 use homing_core::audit::Fact;
 use homing_core::io::LogEvent;
 use homing_core::writes::{Commit, Reader};
 use homing_home::store::{Store, StoreError};
-use homing_proof::audit::AuditLog;
+use homing_types::Wall;
 use tokio::sync::oneshot;
 
 /// Blocking work on a file other than the store, which may have a result for the core.

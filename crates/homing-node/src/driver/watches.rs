@@ -6,15 +6,15 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
-use homing_base::{Mono, Now, Rank};
+use homing_audit::rejections::RejectionWatch;
 use homing_control::events::Events;
 use homing_control::key_watch::{self, EpochWatch};
 use homing_control::reference_watch::ReferenceWatch;
 use homing_core::{Agent, Event};
 use homing_discovery::dht::watch::{DhtWatch, report_isolation};
+use homing_expose::missing::Missing;
 use homing_home::health::Health;
-use homing_proof::rejections::RejectionWatch;
-use homing_proxy::missing::Missing;
+use homing_types::{Mono, Now, Rank};
 
 use super::disk::Disk;
 use crate::node::Shared;

@@ -7,10 +7,10 @@ use homing_api::agent::{
 };
 use homing_api::shown::Reader;
 use homing_api::{API_MAJOR, ApiError, Code, HOMING, Schema, Stamp};
-use homing_base::{Record, RelayRef, Ticket};
 use homing_control::network_health;
+use homing_expose::gateway::GatewayRole;
 use homing_home::config::{Origin, Setting, Value, shown};
-use homing_proxy::gateway::GatewayRole;
+use homing_types::{Record, RelayRef, Ticket};
 use serde_json::json;
 
 use super::network_of;

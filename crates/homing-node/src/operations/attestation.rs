@@ -7,11 +7,11 @@ use homing_api::attestation::{
 };
 use homing_api::peers::PeerSummary;
 use homing_api::{ApiError, Code, Schema, Stamp};
-use homing_base::attestation::{EvidenceKind, Requirement};
 use homing_control::agent::peer_ref;
 use homing_control::events::summary;
 use homing_core::audit::entry::EvidenceVerdict;
 use homing_core::io::{AttestationCommand, AttestationView, EvidenceStatus, Report};
+use homing_types::attestation::{EvidenceKind, Requirement};
 
 use crate::node::Node;
 

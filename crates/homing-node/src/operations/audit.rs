@@ -7,17 +7,17 @@ use homing_api::documents::{
     VerifiedProof,
 };
 use homing_api::{ApiError, Code, HOMING, Schema, Stamp};
-use homing_audit::{Logs, Reader};
-use homing_base::fleet::FleetId;
-use homing_base::{IpnsName, NodeId, ReferenceName, Wall, with_causes};
+use homing_audit::anchoring::add_anchors;
+use homing_audit::audit::error::{broken, read_error};
+use homing_audit::audit::history::gather::open_logs;
+use homing_audit_log::{Logs, Reader};
 use homing_control::agent::blocking;
 use homing_core::audit::{ConsistencyProof, Fact, ProofBundle, SignedEntry, UnverifiedEntry};
 use homing_core::io::ReferenceKey;
 use homing_core::writes::Subject;
 use homing_fleet::Keyring;
-use homing_proof::anchoring::add_anchors;
-use homing_proof::audit::error::{broken, read_error};
-use homing_proof::audit::history::gather::open_logs;
+use homing_types::fleet::FleetId;
+use homing_types::{IpnsName, NodeId, ReferenceName, Wall, with_causes};
 use serde::Serialize;
 use serde::de::DeserializeOwned;
 
@@ -37,7 +37,7 @@ impl Node {
     ///
     /// # Errors
     /// `usage` for an invalid query, `not_found` if there is no log, or `audit_chain_broken`.
-    #[homing_system::boxed]
+    #[homing_os::boxed]
     pub async fn audit_log(&self, query: &AuditQuery) -> Result<AuditLog, ApiError> {
         if query.limit.is_some_and(|limit| !(1..=PAGE_ENTRIES_MAX).contains(&limit)) {
             let message = format!("the limit must be between 1 and {PAGE_ENTRIES_MAX}");
@@ -67,7 +67,7 @@ impl Node {
     ///
     /// # Errors
     /// `not_found` if there is no such entry, or `audit_chain_broken`.
-    #[homing_system::boxed]
+    #[homing_os::boxed]
     pub async fn audit_proof(
         &self,
         number: u64,

@@ -4,14 +4,14 @@ use std::time::Duration;
 
 use homing_api::documents::{BorrowRequest, Share, Shares};
 use homing_api::{ApiError, Code, HOMING};
-use homing_base::ticket::ShareTicket;
-use homing_base::{NodeId, Now, Service};
 use homing_control::agent::expect_answer;
 use homing_control::problem::silence::Addresses;
 use homing_core::io::{PeerRef, ShareCommand};
 use homing_core::message::ClaimRefusal;
 use homing_core::{Agent, Answer, Command};
-use homing_system::spelling;
+use homing_os::spelling;
+use homing_types::ticket::ShareTicket;
+use homing_types::{NodeId, Now, Service};
 
 use crate::node::Node;
 

@@ -5,13 +5,13 @@ use std::time::Duration;
 
 use homing_api::call_map::{CallMap, CallMapQuery, MapAgent};
 use homing_api::{ApiError, Code};
-use homing_base::Scope;
 use homing_core::access::{Basis, Relation};
 use homing_core::io::FleetView;
 use homing_core::view::PeerView;
 use homing_fleet::Keyring;
 use homing_monitoring::call_map::limits::{WINDOW_DEFAULT, WINDOW_MAX};
 use homing_monitoring::call_map::{Member, Plan, permission};
+use homing_types::Scope;
 
 use crate::node::Node;
 

@@ -4,14 +4,14 @@ use std::time::Duration;
 
 use homing_api::calls::{CallList, CallProof, CallQuery};
 use homing_api::{ApiError, Code, HOMING};
-use homing_audit::{ReadError, Reader};
-use homing_base::Wall;
-use homing_calls::proof::Inclusion;
-use homing_calls::query::Filter;
+use homing_audit::audit::error::{io_code, read_error};
+use homing_audit_log::{ReadError, Reader};
+use homing_call_log::proof::Inclusion;
+use homing_call_log::query::Filter;
 use homing_control::agent::{blocking, peer_ref};
 use homing_core::audit::limits::{FANOUT, TILE_WIDTH};
 use homing_core::audit::{Fact, UnverifiedEntry};
-use homing_proof::audit::error::{io_code, read_error};
+use homing_types::Wall;
 
 use super::audit::{ENTRY_RECENT, prove};
 use crate::node::Node;

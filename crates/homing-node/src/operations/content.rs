@@ -9,10 +9,10 @@ use homing_api::documents::{
 };
 use homing_api::references::{ReferenceResolution, ResolveReference};
 use homing_api::{ApiError, Code, HOMING, Schema};
-use homing_base::{Cid, ContentId, IpnsName, Mono, NodeId, Service};
-use homing_transfer::content::folder::Overwrite;
-use homing_transfer::content::keepers::cid_in;
-use homing_transfer::content::{FetchSpec, FetchSummary, Label, Selection};
+use homing_content::content::folder::Overwrite;
+use homing_content::content::keepers::cid_in;
+use homing_content::content::{FetchSpec, FetchSummary, Label, Selection};
+use homing_types::{Cid, ContentId, IpnsName, Mono, NodeId, Service};
 
 use crate::node::Node;
 
@@ -79,13 +79,13 @@ impl Node {
         if !request.path.starts_with('/') {
             return Err(ApiError::new(Code::Usage, format!("{} is not absolute", request.path)));
         }
-        let look = move || homing_transfer::sidecar::identify(request.path.as_ref(), request.deep);
+        let look = move || homing_content::sidecar::identify(request.path.as_ref(), request.deep);
         let identity = homing_control::agent::blocking(look).await?;
         Ok(PathIdentity { schema: Schema::new(), identity })
     }
 
     /// Resolves a CID or reference to content and its likely holders.
-    #[homing_system::boxed]
+    #[homing_os::boxed]
     pub(crate) async fn plan_fetch(&self, request: FetchRequest) -> Result<PlannedFetch, ApiError> {
         let began = self.shared.clock.mono();
         if request.exact && request.folder_to.is_none() {
@@ -210,7 +210,7 @@ impl Node {
         Ok(PlannedFetch { spec, reference: owner.zip(found.name), is_unconfirmed: false, began })
     }
 
-    #[homing_system::boxed]
+    #[homing_os::boxed]
     pub(crate) async fn run_fetch(&self, plan: PlannedFetch) -> Result<Fetched, ApiError> {
         let cid = plan.spec.cid;
         let done = match self.download(&plan).await {

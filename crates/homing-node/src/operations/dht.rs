@@ -9,7 +9,6 @@ use homing_api::dht::{
     DhtPeer, DhtPeerState, DhtPeers, DhtRole, DhtStats, DhtStep, DhtTraffic, DhtValue,
 };
 use homing_api::{ApiError, Schema, Stamp};
-use homing_base::{NodeId, Record};
 use homing_control::agent::{expect_answer, peer_ref};
 use homing_control::events::{summary, summary_of};
 use homing_control::problem;
@@ -17,6 +16,7 @@ use homing_core::io::{DhtKey, PeerRef};
 use homing_core::view::{Convergence, Counters, DhtContactView, DhtView};
 use homing_core::{Answer, Command};
 use homing_dht::{Intervals, Mode, Reach, Step};
+use homing_types::{NodeId, Record};
 
 use super::millis;
 use super::peers::within;

@@ -12,10 +12,10 @@ use homing_api::documents::{AgentDetails, FleetMember};
 use homing_api::peers::{PathKind, PeerSummary};
 use homing_api::trust::TrustState;
 use homing_api::{ApiError, Code, Schema, Stamp};
-use homing_base::{Address, NodeId, Record, Service};
 use homing_core::view::PeerView;
 use homing_fleet::member_cache::Members;
 use homing_transport::paths::{self, PathConditions};
+use homing_types::{Address, NodeId, Record, Service};
 use sha2::{Digest, Sha256};
 
 use super::status_of;

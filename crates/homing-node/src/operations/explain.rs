@@ -14,10 +14,10 @@ mod tags;
 
 use homing_api::explain::{ExplainRequest, Explanation};
 use homing_api::{ApiError, Code};
-use homing_base::fleet::MemberName;
-use homing_base::{Name, Service};
 use homing_control::agent::{peer_ref, tag_ref};
 use homing_core::io::PeerRef;
+use homing_types::fleet::MemberName;
+use homing_types::{Name, Service};
 
 use crate::node::Node;
 use request::Request;

@@ -17,8 +17,6 @@ use std::time::Duration;
 use homing_api::documents::{FindRequest, Found, FoundAgent};
 use homing_api::find::Asked;
 use homing_api::{ApiError, Code, Stamp};
-use homing_base::fleet::Membership;
-use homing_base::{NodeId, Record, Service, Wall};
 use homing_core::io::FleetView;
 use homing_discovery::registry::{self, NodeNetwork, members};
 use homing_fleet::roster;
@@ -28,6 +26,8 @@ use homing_registry::limits::HITS_MAX;
 use homing_registry::listing::fleet_tag;
 use homing_registry::members::Members;
 use homing_registry::storage::SqliteStorage;
+use homing_types::fleet::Membership;
+use homing_types::{NodeId, Record, Service, Wall};
 use serde_json::{Value, json};
 
 use crate::node::Node;

@@ -1,15 +1,15 @@
 //! Finds the peer of a handshake that is given as a ticket or a code.
 
 use homing_api::{ApiError, Code, HOMING};
-use homing_base::NodeId;
-use homing_base::limits::NAME_BYTES_MAX;
-use homing_base::pointer::{CODE_PREFIX, PointerKey};
-use homing_base::ticket::Ticket;
 use homing_core::io::{LeadCommand, PeerHint};
 use homing_core::{Agent, Command};
 use homing_home::config::peer_hint;
-use homing_system::pasted;
-use homing_system::spelling::{self, TICKET_PREFIX};
+use homing_os::pasted;
+use homing_os::spelling::{self, TICKET_PREFIX};
+use homing_types::NodeId;
+use homing_types::limits::NAME_BYTES_MAX;
+use homing_types::pointer::{CODE_PREFIX, PointerKey};
+use homing_types::ticket::Ticket;
 
 use crate::node::Node;
 

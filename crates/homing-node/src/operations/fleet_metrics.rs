@@ -4,10 +4,10 @@ use std::sync::Arc;
 
 use homing_api::ApiError;
 use homing_api::documents::FleetMember;
-use homing_base::fleet::limits::NEVER;
-use homing_base::fleet::short_key;
 use homing_core::io::{Ending, FleetView};
 use homing_http::metrics::Text;
+use homing_types::fleet::limits::NEVER;
+use homing_types::fleet::short_key;
 
 use super::alert_metrics::ENDS_MAX;
 use crate::node::Node;

@@ -9,14 +9,14 @@ use homing_api::keys::{
 };
 use homing_api::peers::PeerSummary;
 use homing_api::{ApiError, Code, HOMING};
-use homing_base::fleet::FleetId;
-use homing_base::{NodeId, UnverifiedRecord};
 use homing_control::agent::expect_answer;
 use homing_control::events::summary_of;
 use homing_control::key_watch;
 use homing_core::io::{FleetCommand, RosterEntry, TrustState};
 use homing_core::{Agent, Answer, Command};
 use homing_fleet::roster;
+use homing_types::fleet::FleetId;
+use homing_types::{NodeId, UnverifiedRecord};
 
 use super::trust::statement_facts;
 use crate::node::Node;

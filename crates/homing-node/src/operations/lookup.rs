@@ -8,12 +8,12 @@ use std::collections::BTreeSet;
 use std::time::Duration;
 
 use homing_api::{ApiError, Code, HOMING};
-use homing_base::{NodeId, Service};
 use homing_control::agent::{expect_answer, peer_ref, tag_ref};
 use homing_control::events::known_peer;
 use homing_core::io::{PeerRef, Replica};
 use homing_core::view::PeerView;
 use homing_core::{Answer, Command, Failure};
+use homing_types::{NodeId, Service};
 
 use crate::node::Node;
 

@@ -11,7 +11,8 @@ use homing_api::messages::{
     Published, ReceivedFile, Sent, TopicList, TopicSubscription,
 };
 use homing_api::{ApiError, Code, HOMING, Schema, Stamp};
-use homing_base::{MessageId, NodeId, Topic};
+use homing_content::message_state::{Follower, InboxFilter};
+use homing_content::tag_messages::first_recipient;
 use homing_control::agent::{blocking, expect_answer, peer_ref, tag_ref};
 use homing_core::access::Relation;
 use homing_core::io::{
@@ -23,8 +24,7 @@ use homing_core::messages::wire::file_offer;
 use homing_core::writes::Subject;
 use homing_core::{Agent, Answer, Command};
 use homing_home::outgoing::Secrets;
-use homing_transfer::message_state::{Follower, InboxFilter};
-use homing_transfer::tag_messages::first_recipient;
+use homing_types::{MessageId, NodeId, Topic};
 
 use crate::node::Node;
 
@@ -59,7 +59,7 @@ impl Node {
             ),
             (None, None, Some(path)) => {
                 let secret_files = self.shared.exposures.secret_files.clone();
-                let (offer, source) = homing_transfer::files::offer(&path, secret_files).await?;
+                let (offer, source) = homing_content::files::offer(&path, secret_files).await?;
                 (MessageKind::File, offer, Some(source))
             }
             _ => {
@@ -76,7 +76,7 @@ impl Node {
             let draft = Draft { kind, body, source, lifetime, tag };
             self.command(&peer, Command::Send { peer: reference, draft }).await
         };
-        let service = homing_base::Service::MESSAGE.parse().expect("a valid service name");
+        let service = homing_types::Service::MESSAGE.parse().expect("a valid service name");
         let answer = self
             .shared
             .dialer
@@ -248,7 +248,7 @@ impl Node {
     /// Fails if the policy keeps a member's events from this agent, so that none would come.
     async fn check_subscription(&self, name: &str, publisher: NodeId) -> Result<(), ApiError> {
         let now = self.now();
-        let topic = homing_base::Service::TOPIC.parse().expect("a valid service name");
+        let topic = homing_types::Service::TOPIC.parse().expect("a valid service name");
         let denial = self.query(move |agent| {
             let decision = agent.access(now, publisher).on_return().outgoing(&topic);
             let is_member = decision.relation == Relation::Member;
@@ -320,7 +320,7 @@ impl Node {
                 name: offer.name,
                 size_bytes: offer.size,
                 sha256: HEXLOWER.encode(&offer.sha256),
-                path: homing_transfer::files::current_path(self.home().dir(), &path),
+                path: homing_content::files::current_path(self.home().dir(), &path),
             }),
         })
     }

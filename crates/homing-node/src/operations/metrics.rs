@@ -95,7 +95,7 @@ impl Node {
         }
     }
 
-    fn anchor_metrics(&self, text: &mut Text, now: homing_base::Now) {
+    fn anchor_metrics(&self, text: &mut Text, now: homing_types::Now) {
         let Some(w) = self.shared.anchored.waiting() else { return };
         let lag = w.since_ms.map_or(0, |since| now.wall.0.saturating_sub(since) / 1_000);
         text.gauge("anchor_waiting", "Entries or updates not anchored yet.", w.entries);

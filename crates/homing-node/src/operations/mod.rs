@@ -41,8 +41,6 @@ use homing_api::network::NetworkFacts;
 use homing_api::peers::{Path, PathKind, PeerSummary, Presence};
 use homing_api::trust::TrustFacts;
 use homing_api::{ApiError, HOMING, Stamp};
-use homing_base::statement::SignedStatement;
-use homing_base::{NodeId, Now, Service, StatementKind, Wall};
 use homing_control::events::{state_of, summary_of};
 use homing_control::problem;
 use homing_control::problem::silence::Addresses;
@@ -50,6 +48,8 @@ use homing_core::access::Relation;
 use homing_core::io::TrustState;
 use homing_core::view::{PeerView, TrustView};
 use homing_transport::paths::{self, PathConditions, Reason};
+use homing_types::statement::SignedStatement;
+use homing_types::{NodeId, Now, Service, StatementKind, Wall};
 
 use crate::node::{Node, Shared};
 

@@ -6,11 +6,11 @@ use homing_api::agent::HealthItem;
 use homing_api::documents::{Netcheck, PeerDiagnosis};
 use homing_api::peers::PathKind;
 use homing_api::{ApiError, Schema};
-use homing_base::Service;
 use homing_control::network_health::{RELAY_FAULTS, UDP_FAULTS};
 use homing_core::message::Network;
 use homing_core::view::PeerView;
 use homing_transport::paths;
+use homing_types::Service;
 
 use super::lookup::TAG_LOOKUP_MAX;
 use super::{reason_if_asked, status_of};

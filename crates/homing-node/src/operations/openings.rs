@@ -5,12 +5,12 @@ use std::collections::BTreeSet;
 use homing_api::documents::{FleetOffer, JoinedFleet, OfferRequest, Opening, parse_offer};
 use homing_api::fleets::Fleet;
 use homing_api::{ApiError, Schema};
-use homing_base::fleet::FleetId;
-use homing_base::{Now, Scope, Service};
 use homing_control::events::summary_of;
 use homing_core::io::{FleetCommand, FleetView};
 use homing_core::view::PeerView;
 use homing_core::{Agent, Command};
+use homing_types::fleet::FleetId;
+use homing_types::{Now, Scope, Service};
 
 use crate::node::Node;
 

@@ -12,7 +12,6 @@ use homing_api::peers::{
     PeerSummary, PingRequest, Pong, ResolveRequest,
 };
 use homing_api::{ApiError, Code, Schema, Stamp};
-use homing_base::{Address, InstanceId, Name, NodeId, Service};
 use homing_control::agent::{expect_answer, peer_ref};
 use homing_control::events::{summary, summary_of};
 use homing_core::io::{Layer, Resolution as Resolved};
@@ -21,6 +20,7 @@ use homing_core::{Answer, Command};
 use homing_home::config::peer_hint;
 use homing_streams::call_limit::CallLimit;
 use homing_transport::paths;
+use homing_types::{Address, InstanceId, Name, NodeId, Service};
 
 use super::{explained, millis, reason, status_of};
 use crate::node::Node;
@@ -264,7 +264,7 @@ impl Node {
     /// Describes this agent as peers see it: without a name of its own, it has that of its membership.
     pub(super) fn as_published(
         &self,
-        record: Option<&homing_base::Record>,
+        record: Option<&homing_types::Record>,
     ) -> homing_api::peers::PeerSummary {
         let mut me = self.myself();
         me.name = me.name.or_else(|| record?.name.clone());

@@ -10,15 +10,15 @@ use homing_api::content::{PublishContent, PublishProgress};
 use homing_api::documents::AdoptReferences;
 use homing_api::references::{PublishReference, Reference, ReferenceList};
 use homing_api::{ApiError, Code, HOMING, Schema};
-use homing_base::ReferenceName;
-use homing_base::reference::content_path;
+use homing_content::content::folder::Review;
+use homing_content::content::keepers::{Keepers, Legacy, content_in};
+use homing_content::content::{Draft, Meter};
 use homing_core::io::{ReferenceCommand, ReferenceKey};
 use homing_dht::Mode;
 use homing_dht::mode::SETTING_NAME;
 use homing_home::outgoing::Excludes;
-use homing_transfer::content::folder::Review;
-use homing_transfer::content::keepers::{Keepers, Legacy, content_in};
-use homing_transfer::content::{Draft, Meter};
+use homing_types::ReferenceName;
+use homing_types::reference::content_path;
 
 use super::references::reference_name;
 use crate::node::Node;
@@ -87,7 +87,7 @@ impl Node {
     }
 
     /// With `is_kept`, the keepers have the content already, under another owner's reference.
-    #[homing_system::boxed]
+    #[homing_os::boxed]
     async fn publish_version(
         &self,
         request: PublishContent,
@@ -158,7 +158,7 @@ impl Node {
     ///
     /// # Errors
     /// `not_found` for a name that none of them has; why a version cannot be fetched.
-    #[homing_system::boxed]
+    #[homing_os::boxed]
     pub(crate) async fn adopt_references(
         &self,
         request: AdoptReferences,

@@ -9,14 +9,14 @@ use homing_api::references::{
     ReferenceResolution, ReferenceState, ResolveReference, TakeReference,
 };
 use homing_api::{ApiError, Code, HOMING, Schema, Stamp};
-use homing_base::fleet::limits::NEVER;
-use homing_base::{IpnsName, Reference, ReferenceName};
+use homing_content::content::keepers::content_in;
 use homing_control::agent::expect_answer;
 use homing_control::reference_watch::state_of;
 use homing_core::io::{ReferenceCommand, ReferenceKey, ReferenceView};
 use homing_core::writes::Subject;
 use homing_core::{Answer, Command};
-use homing_transfer::content::keepers::content_in;
+use homing_types::fleet::limits::NEVER;
+use homing_types::{IpnsName, Reference, ReferenceName};
 
 use super::millis;
 use super::peers::{layer_name, within};
@@ -187,7 +187,7 @@ impl Node {
             Some(doubt) => health.raise_until(
                 "references_incomplete",
                 doubt.message_with_cause(),
-                homing_system::clock::since_boot().after(DOUBT_SHOWN),
+                homing_os::clock::since_boot().after(DOUBT_SHOWN),
             ),
             None => health.clear("references_incomplete"),
         }
@@ -501,7 +501,7 @@ impl Node {
 }
 
 pub(super) fn reference_name(text: &str) -> Result<ReferenceName, ApiError> {
-    text.trim().parse().map_err(|e: homing_base::reference::ReferenceNameError| {
+    text.trim().parse().map_err(|e: homing_types::reference::ReferenceNameError| {
         let shown: String = text.chars().take(80).collect();
         ApiError::new(Code::Usage, format!("{shown:?} is not a valid reference name"))
             .why(e.to_string())

@@ -6,9 +6,9 @@ use homing_api::agent::Done;
 use homing_api::cards::{PublishCardRequest, PublishedCard};
 use homing_api::documents::{ExposeRequest, Exposed, ServiceView, Services};
 use homing_api::{ApiError, Code};
-use homing_base::Service;
 use homing_control::agent::uninterrupted;
-use homing_proxy::exposure::{HeldExposure, HoldOptions};
+use homing_expose::exposure::{HeldExposure, HoldOptions};
+use homing_types::Service;
 
 use crate::node::Node;
 

@@ -7,15 +7,15 @@ use homing_api::documents::{EndShare, ExtendShare, NewShare, Share, ShareRequest
 use homing_api::peers::PeerSummary;
 use homing_api::trust::ServiceLimits;
 use homing_api::{ApiError, Code, HOMING, Schema, Stamp};
-use homing_base::statement::SignedStatement;
-use homing_base::ticket::{ShareSecret, ShareTicket};
-use homing_base::{Now, Scope, Service, Wall};
 use homing_control::events::summary_of;
 use homing_core::io::{PeerRef, ShareCommand, ShareOffer, ShareRef};
 use homing_core::view::PeerView;
 use homing_core::{Agent, Answer, Command};
-use homing_system::random::random_seed;
-use homing_system::spelling;
+use homing_os::random::random_seed;
+use homing_os::spelling;
+use homing_types::statement::SignedStatement;
+use homing_types::ticket::{ShareSecret, ShareTicket};
+use homing_types::{Now, Scope, Service, Wall};
 
 use crate::node::Node;
 

@@ -7,13 +7,13 @@ use futures_util::future::join_all;
 use homing_api::network::{Check, Outcome};
 use homing_api::trust::{FleetStanding, GrantEffect, NameHolder};
 use homing_api::{ApiError, Code, HOMING, words};
-use homing_base::Now;
-use homing_base::statement::{Deference, SignedStatement};
 use homing_control::agent::peer_ref;
 use homing_control::events::summary_of;
 use homing_core::Agent;
 use homing_core::io::{PeerRef, TrustState};
 use homing_core::view::{Namesake, PeerView};
+use homing_types::Now;
+use homing_types::statement::{Deference, SignedStatement};
 
 use crate::node::Node;
 

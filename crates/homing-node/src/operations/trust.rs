@@ -9,8 +9,6 @@ use homing_api::documents::{
 };
 use homing_api::trust::{RequestTerms, ServiceLimits, StatementFacts};
 use homing_api::{ApiError, Code, HOMING, Schema, Stamp, words};
-use homing_base::statement::SignedStatement;
-use homing_base::{NodeId, Now, Scope, Service, StatementKind};
 use homing_control::agent::{expect_answer, peer_ref};
 use homing_control::events::summary_of;
 use homing_control::problem::keys::is_unconfirmed;
@@ -18,6 +16,8 @@ use homing_core::io::{PeerRef, TrustState};
 use homing_core::view::{PeerView, RequestView};
 use homing_core::writes::Subject;
 use homing_core::{Agent, Answer, Command};
+use homing_types::statement::SignedStatement;
+use homing_types::{NodeId, Now, Scope, Service, StatementKind};
 
 use super::openings::OwnServices;
 use super::standing::standing;

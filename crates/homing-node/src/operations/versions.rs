@@ -7,16 +7,16 @@ use std::time::Duration;
 use futures_util::future::join_all;
 use homing_api::documents::{ReferenceHistory, ReferenceVersion};
 use homing_api::{ApiError, Code, HOMING, Schema, Stamp};
-use homing_audit::VersionIndex;
-use homing_base::backoff::Backoff;
-use homing_base::reference::EMPTY_PATH;
-use homing_base::{Certificate, IpnsName, NodeId, Reference, ReferenceName, Wall};
+use homing_audit::audit::Recall;
+use homing_audit_log::VersionIndex;
+use homing_content::content::keepers::{Keepers, content_in};
 use homing_core::audit::entry::ReferenceUpdate;
 use homing_core::audit::{Fact, Hash, SignedEntry};
 use homing_core::io::{ReferenceKey, ReferenceView, Version};
 use homing_core::writes::Subject;
-use homing_proof::audit::Recall;
-use homing_transfer::content::keepers::{Keepers, content_in};
+use homing_types::backoff::Backoff;
+use homing_types::reference::EMPTY_PATH;
+use homing_types::{Certificate, IpnsName, NodeId, Reference, ReferenceName, Wall};
 use tokio::time::{sleep, timeout};
 
 use super::references::reference_name;
@@ -40,7 +40,7 @@ impl Node {
     ///
     /// # Errors
     /// `not_found`, `usage`, or the denial of the owner's content.
-    #[homing_system::boxed]
+    #[homing_os::boxed]
     pub async fn reference_history(&self, text: &str) -> Result<ReferenceHistory, ApiError> {
         let (owner, name) = self.bound_name(text.trim()).await?;
         let mut list = if owner == self.node_id() {

@@ -8,9 +8,9 @@ use homing_api::dht::{DhtLookup, DhtLookupRequest, DhtStats};
 use homing_api::documents::Resolution;
 use homing_api::peers::{AddPeerRequest, ResolveRequest};
 use homing_api::{ApiError, Code};
-use homing_base::NodeId;
 use homing_node::Node;
 use homing_testing::{WAIT_LIMIT, until_async};
+use homing_types::NodeId;
 use tokio::runtime::{Builder, Runtime};
 
 /// One agent. Its home stays until the swarm is dropped.

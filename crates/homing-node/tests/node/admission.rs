@@ -4,9 +4,9 @@ use futures_util::future::try_join_all;
 use homing_api::Code;
 use homing_api::documents::ApproveRequest;
 use homing_api::peers::AliasRequest;
-use homing_base::Service;
 use homing_streams::streams::BACKLOG_MAX;
 use homing_testing::WAIT_LIMIT;
+use homing_types::Service;
 
 use crate::node::common::{establish_trust, pair};
 

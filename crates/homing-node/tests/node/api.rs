@@ -196,7 +196,7 @@ async fn rights_and_built_in_services_are_no_names_for_a_service() {
     let dir = tempfile::tempdir().unwrap();
     let node = start(dir.path(), "agent").await;
     for name in ["card", "files", "message", "topic"] {
-        let service: homing_base::Service = name.parse().unwrap();
+        let service: homing_types::Service = name.parse().unwrap();
         assert!(service.is_reserved());
         let error = node.listen(service.clone()).unwrap_err();
         assert_eq!((error.code, error.exit), (Code::Usage, 2), "{name}");

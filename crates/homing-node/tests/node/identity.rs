@@ -5,9 +5,9 @@ use std::os::unix::fs::{PermissionsExt, symlink};
 use std::path::Path;
 
 use homing_api::{ApiError, Code};
-use homing_base::identity::to_json;
 use homing_home::identity_file::{self, IdentityFileError};
 use homing_node::{Node, StartError};
+use homing_types::identity::to_json;
 
 fn write(path: &Path, text: impl AsRef<[u8]>, mode: u32) {
     std::fs::write(path, text).unwrap();

@@ -7,13 +7,13 @@ use std::time::{Duration, Instant};
 use data_encoding::HEXLOWER;
 use homing_api::cards::PublishCardRequest;
 use homing_api::documents::FindRequest;
-use homing_base::{AgentRecord, IdentityKey, InstanceId, NodeId, Record, Seq, Wall};
 use homing_node::Node;
+use homing_os::clock;
 use homing_registry::entity::Source;
 use homing_registry::listing::Listing;
 use homing_registry::storage::{Registration, SqliteStorage, Storage};
-use homing_system::clock;
 use homing_testing::{ReservedPort, until_async};
+use homing_types::{AgentRecord, IdentityKey, InstanceId, NodeId, Record, Seq, Wall};
 use http_body_util::{BodyExt, Full};
 use hyper::body::Bytes;
 use hyper_util::rt::TokioIo;
@@ -220,7 +220,7 @@ async fn stored_registrations_reach_gossip_in_batches_and_are_restored_after_sta
         card: None,
         source: Source::Registered,
     });
-    let now = homing_base::Now { mono: homing_base::Mono(0), wall: clock::wall() };
+    let now = homing_types::Now { mono: homing_types::Mono(0), wall: clock::wall() };
     storage.put_many(now, registrations.collect()).await.unwrap();
     drop(storage);
 

@@ -2,9 +2,9 @@
 
 use homing_api::peers::PathKind;
 use homing_api::{ApiError, Code};
-use homing_base::{NodeId, UnverifiedRecord};
 use homing_node::{Builder, Node};
 use homing_testing::{WAIT_LIMIT, until_async};
+use homing_types::{NodeId, UnverifiedRecord};
 
 use crate::node::common::{client, establish_trust, on_loopback, ping};
 
@@ -78,7 +78,7 @@ fn well_known(listen: std::net::SocketAddr) -> Option<NodeId> {
     let _ = tls.read_to_end(&mut answer);
     let body = answer.windows(4).position(|w| w == b"\r\n\r\n")? + 4;
     let document: homing_transport::WellKnown =
-        homing_base::cbor::decode(&answer[body..], 4_096).ok()?;
+        homing_types::cbor::decode(&answer[body..], 4_096).ok()?;
     let record = UnverifiedRecord::parse(&document.record).ok()?.verify_signature().ok()?;
     Some(record.node_id())
 }

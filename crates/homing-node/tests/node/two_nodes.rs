@@ -9,9 +9,9 @@ use homing_api::peers::PathKind;
 use homing_api::streams::{ListenRequest, StreamState};
 use homing_api::trust::TrustState;
 use homing_api::{ApiError, Code};
-use homing_base::Service;
 use homing_node::Node;
 use homing_testing::{WAIT_LIMIT, until_async};
+use homing_types::Service;
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 
 use crate::node::common::{self, client, establish_trust, pair, ping, start};

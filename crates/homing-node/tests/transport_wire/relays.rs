@@ -3,12 +3,12 @@
 use std::collections::BTreeSet;
 use std::time::{Duration, Instant};
 
-use homing_base::{AgentRecord, IdentityKey, RelayRef, Seq};
 use homing_core::io::{DialId, DialTarget, Door, Input};
 use homing_core::message::Message;
+use homing_os::clock;
 use homing_relay::RelayAccess;
-use homing_system::clock;
 use homing_transport::{TransportConfig, TransportEvent, Via, WellKnown};
+use homing_types::{AgentRecord, IdentityKey, RelayRef, Seq};
 
 use super::support::{Peer, Relay, connect};
 
@@ -55,7 +55,7 @@ async fn the_node_behind_a_relay_is_found_by_its_record() {
     record.relays = vec![relay.known.clone()];
     let record = record.sign(&key).unwrap().bytes().to_vec();
     let answer = WellKnown { record, direct: vec![host.socket()] };
-    relay.well_known.send_replace(homing_base::cbor::encode(&answer));
+    relay.well_known.send_replace(homing_types::cbor::encode(&answer));
     host.online().await;
     let (at_guest, _) =
         connect(&mut guest, &mut host, 2, DialTarget::Relay(relay.known.clone())).await;

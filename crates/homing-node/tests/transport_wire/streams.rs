@@ -5,11 +5,11 @@ use std::time::{Duration, Instant};
 
 use futures_util::FutureExt;
 use homing_api::streams::Protocol;
-use homing_base::InstanceId;
 use homing_core::io::{DialId, Door, Input, LinkId};
 use homing_core::message::{ByeReason, Message, Refusal};
 use homing_transport::stream::Header;
 use homing_transport::{ALPN_STREAM, IncomingStream, OpenedStream, StreamError, TransportEvent};
+use homing_types::InstanceId;
 use iroh::endpoint::presets;
 use tokio::time::timeout;
 
@@ -228,7 +228,7 @@ async fn an_endpoint_has_few_connections() {
     tokio::time::sleep(Duration::from_secs(1)).await;
     assert_eq!(open(), 8);
     let (mut send, _recv) = held[0].open_bi().await.unwrap();
-    let asked = homing_base::cbor::encode(&header("mcp"));
+    let asked = homing_types::cbor::encode(&header("mcp"));
     send.write_all(&u32::try_from(asked.len()).unwrap().to_be_bytes()).await.unwrap();
     send.write_all(&asked).await.unwrap();
     assert_eq!(incoming(&mut b).await.header, header("mcp"));

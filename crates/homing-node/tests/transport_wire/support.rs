@@ -3,12 +3,12 @@
 use std::net::{SocketAddr, UdpSocket};
 use std::time::Duration;
 
-use homing_base::{InstanceId, NodeId, RelayRef};
 use homing_core::io::{DialId, DialTarget, Door, EndpointFacts, Input, LinkUp};
 use homing_core::message::Message;
 use homing_relay::{RelayAccess, RelayConfig, RelayServer, RelayTls};
 use homing_testing::{ReservedPort, WAIT_LIMIT};
 use homing_transport::{Transport, TransportConfig, TransportEvent};
+use homing_types::{InstanceId, NodeId, RelayRef};
 use tokio::sync::{mpsc, watch};
 use tokio::time::timeout;
 

@@ -8,7 +8,7 @@
 //! of 0.4.0 look for it, or else that of the first agent. Registries and `find` read only that card,
 //! so this extension gives them the words of the others, without a new format of record or database.
 
-use homing_base::Service;
+use homing_types::Service;
 use serde_json::{Map, Value, json};
 
 use super::{Card, text_of};

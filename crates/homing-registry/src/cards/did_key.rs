@@ -6,7 +6,7 @@
 //! The did:key method of the W3C credentials community group; multicodec 0xed is an Ed25519 public key.
 //! A DID URL with the key as its fragment (`did:key:z6Mk…#z6Mk…`) means the same key.
 
-use homing_base::PublicKey;
+use homing_types::PublicKey;
 
 const PREFIX: &str = "did:key:z";
 const ALPHABET: &[u8; 58] = b"123456789ABCDEFGHJKLMNPQRSTUVWXYZabcdefghijkmnopqrstuvwxyz";

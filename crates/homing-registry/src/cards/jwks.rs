@@ -4,7 +4,7 @@
 //! is only as trustworthy as its origin.
 
 use data_encoding::BASE64URL_NOPAD;
-use homing_base::PublicKey;
+use homing_types::PublicKey;
 use serde_json::{Map, Value};
 
 use super::limits::{CARD_BYTES_MAX, JWKS_KEYS_MAX};

@@ -11,7 +11,7 @@
 //! which TLS already requires.
 
 use data_encoding::BASE64URL_NOPAD;
-use homing_base::{
+use homing_types::{
     Certificate, Generation, IdentityKey, NodeId, PublicKey, Record, Signature, jws,
 };
 use serde::Serialize;

@@ -11,7 +11,7 @@ use std::sync::atomic::{AtomicU64, Ordering};
 
 use axum::body::Bytes;
 use axum::http::HeaderValue;
-use homing_base::{Name, NodeId, Now, Wall};
+use homing_types::{Name, NodeId, Now, Wall};
 use parking_lot::RwLock;
 use sha2::{Digest, Sha256};
 
@@ -162,7 +162,7 @@ impl Answers {
 
 #[cfg(test)]
 mod tests {
-    use homing_base::{AgentRecord, IdentityKey, InstanceId, Mono, Seq};
+    use homing_types::{AgentRecord, IdentityKey, InstanceId, Mono, Seq};
 
     use super::*;
     use crate::listing::Listing;

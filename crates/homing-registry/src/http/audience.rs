@@ -5,7 +5,7 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
 use axum::http::request::Parts;
-use homing_base::{Mono, NodeId};
+use homing_types::{Mono, NodeId};
 
 use super::problem::{Outcome, Problem};
 use super::{Caller, Settings, Shared, clock};

@@ -3,7 +3,7 @@
 use axum::http::{HeaderMap, HeaderName, StatusCode, header};
 use axum::response::IntoResponse;
 use homing_api::Code;
-use homing_base::Record;
+use homing_types::Record;
 
 use super::lookup;
 use super::problem::{Outcome, Problem};

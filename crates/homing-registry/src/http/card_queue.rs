@@ -6,8 +6,8 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
-use homing_base::backoff::Backoff;
-use homing_base::{Mono, NodeId, Record};
+use homing_types::backoff::Backoff;
+use homing_types::{Mono, NodeId, Record};
 use parking_lot::Mutex;
 
 use super::problem::Outcome;

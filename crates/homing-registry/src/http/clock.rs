@@ -3,7 +3,7 @@
 use std::sync::LazyLock;
 use std::time::{Instant, SystemTime, UNIX_EPOCH};
 
-use homing_base::{Mono, Now, Wall};
+use homing_types::{Mono, Now, Wall};
 
 static START: LazyLock<Instant> = LazyLock::new(Instant::now);
 

@@ -1,6 +1,6 @@
 //! Card operations shared by the routes: hashing, listing and verifying.
 
-use homing_base::{Now, Record};
+use homing_types::{Now, Record};
 
 use super::Shared;
 use super::problem::Outcome;

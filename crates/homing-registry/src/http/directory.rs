@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 
 use axum::response::Response;
-use homing_base::Address;
+use homing_types::Address;
 use serde::{Deserialize, Serialize};
 
 use super::entities::uncached;

@@ -7,8 +7,8 @@ use axum::body::{Body, Bytes};
 use axum::http::{HeaderMap, HeaderName, HeaderValue, StatusCode, header};
 use axum::response::{IntoResponse, Response};
 use homing_api::Code;
-use homing_base::limits::{CERTIFIED_RECORD_BYTES_MAX, RECORD_BYTES_MAX};
-use homing_base::{NodeId, Now, Record, UnverifiedRecord};
+use homing_types::limits::{CERTIFIED_RECORD_BYTES_MAX, RECORD_BYTES_MAX};
+use homing_types::{NodeId, Now, Record, UnverifiedRecord};
 use serde::Deserialize;
 
 use super::answers::RenderedEntity;
@@ -345,7 +345,7 @@ fn server_timing(found: &Found) -> String {
     text
 }
 
-fn found_json(found: &Found, now: homing_base::Wall) -> Vec<u8> {
+fn found_json(found: &Found, now: homing_types::Wall) -> Vec<u8> {
     let answer = &found.answer;
     let age_ms = u64::try_from(now.since(answer.issued).as_millis()).unwrap_or(u64::MAX);
     let view = FoundView { layer: found.layer, age_ms, spent: found.spent.clone() };
@@ -402,7 +402,7 @@ pub(super) fn category(text: &str) -> Outcome<String> {
 /// Normalises and validates an owner filter.
 pub(super) fn owner(text: &str) -> Outcome<String> {
     let id: Result<NodeId, _> = text.parse();
-    let refused = |e: homing_base::node_id::NodeIdParseError| {
+    let refused = |e: homing_types::node_id::NodeIdParseError| {
         Box::new(Problem::usage("the owner is not a valid node ID").why(e.to_string()))
     };
     id.map(|id| id.to_string()).map_err(refused)
@@ -465,7 +465,7 @@ pub(super) async fn history(
 mod tests {
     use std::sync::Arc;
 
-    use homing_base::{AgentRecord, IdentityKey, InstanceId, Seq};
+    use homing_types::{AgentRecord, IdentityKey, InstanceId, Seq};
 
     use super::*;
     use crate::http::audience::Audience;

@@ -6,8 +6,8 @@
 use std::fmt;
 
 use axum::body::Bytes;
-use homing_base::{NodeId, Service, with_causes};
 use homing_http::{Outbound, client};
+use homing_types::{NodeId, Service, with_causes};
 use http_body_util::{BodyExt, Full, Limited};
 use hyper::header;
 use url::Url;
@@ -59,7 +59,7 @@ async fn post_to_node(
     let service: Service = REGISTRY_SERVICE.parse().expect("a label");
     let stream = network.open(id, &service).await.map_err(|e| e.to_string())?;
     let request = hyper::Request::post(path)
-        .header(header::HOST, format!("[{}]", homing_base::Address::of(&id)))
+        .header(header::HOST, format!("[{}]", homing_types::Address::of(&id)))
         .header(header::CONTENT_TYPE, "application/json")
         .header(header::ACCEPT, "application/json")
         .body(Full::new(json))

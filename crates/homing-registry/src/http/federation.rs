@@ -16,7 +16,7 @@ use axum::body::Bytes;
 use data_encoding::BASE64URL_NOPAD;
 use futures_util::future::join_all;
 use futures_util::stream::{FuturesUnordered, StreamExt};
-use homing_base::{NodeId, Now, Record, UnverifiedRecord};
+use homing_types::{NodeId, Now, Record, UnverifiedRecord};
 use serde::{Deserialize, Serialize};
 
 use super::exchange::{self, Peer};

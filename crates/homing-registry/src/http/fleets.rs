@@ -1,7 +1,7 @@
 //! Verifies fleet memberships when they are shown, because a removal does not change the record.
 
-use homing_base::Record;
-use homing_base::fleet::{FleetId, Membership};
+use homing_types::Record;
+use homing_types::fleet::{FleetId, Membership};
 
 use super::problem::{Outcome, Problem};
 use super::views::{EntityView, MembershipView, time};

@@ -4,7 +4,7 @@ use axum::body::Body;
 use axum::extract::State;
 use axum::http::HeaderMap;
 use homing_api::Code;
-use homing_base::NodeId;
+use homing_types::NodeId;
 use serde::Serialize;
 
 use super::entities::{BINARY, COSE, uncached};

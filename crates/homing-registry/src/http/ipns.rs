@@ -11,8 +11,8 @@ use axum::http::{HeaderMap, HeaderName, StatusCode, header};
 use axum::response::{IntoResponse, Response};
 use data_encoding::HEXLOWER;
 use homing_api::Code;
-use homing_base::limits::IPNS_BYTES_MAX;
-use homing_base::{IpnsError, IpnsName, IpnsRecord};
+use homing_types::limits::IPNS_BYTES_MAX;
+use homing_types::{IpnsError, IpnsName, IpnsRecord};
 use sha2::{Digest, Sha256};
 
 use super::problem::{Outcome, Problem};
@@ -120,7 +120,7 @@ pub(super) async fn keep(app: &App, record: IpnsRecord) -> Outcome<()> {
 }
 
 fn name_of(text: &str) -> Outcome<IpnsName> {
-    text.parse().map_err(|e: homing_base::ipns::NameError| {
+    text.parse().map_err(|e: homing_types::ipns::NameError| {
         Problem::usage("invalid IPNS name").why(e.to_string()).into()
     })
 }

@@ -7,8 +7,8 @@ use std::collections::HashMap;
 use std::hash::Hash;
 use std::net::{IpAddr, Ipv6Addr};
 
-use homing_base::Mono;
-use homing_base::rate::{Bucket, Rate};
+use homing_types::Mono;
+use homing_types::rate::{Bucket, Rate};
 use parking_lot::Mutex;
 
 const BUCKETS_MAX: usize = 65_536;

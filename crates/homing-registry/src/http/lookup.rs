@@ -11,7 +11,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use homing_api::Code;
-use homing_base::{Address, Mono, Name, NodeId, Now, Record};
+use homing_types::{Address, Mono, Name, NodeId, Now, Record};
 use parking_lot::Mutex;
 
 use super::answers::RenderedEntity;
@@ -109,7 +109,7 @@ impl PendingLookups {
 
 /// Parses a key from a request path.
 pub(super) fn key(text: &str) -> Outcome<EntityKey> {
-    text.parse().map_err(|e: homing_base::name::LabelError| {
+    text.parse().map_err(|e: homing_types::name::LabelError| {
         let shown: String = text.chars().take(80).collect();
         Problem::usage(format!("{shown:?} is not a valid node ID, address or name"))
             .why(e.to_string())

@@ -6,7 +6,7 @@
 //! keeps its last version, as `deleted`. Source:
 //! modelcontextprotocol/registry, `docs/reference/api/openapi.yaml` of 2025-12-01.
 
-use homing_base::{Address, NodeId, Record, Wall};
+use homing_types::{Address, NodeId, Record, Wall};
 use serde::{Deserialize, Serialize};
 
 use super::clock;

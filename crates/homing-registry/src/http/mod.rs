@@ -55,8 +55,8 @@ use std::net::IpAddr;
 use std::sync::Arc;
 
 use axum::Router;
-use homing_base::NodeId;
-pub use homing_base::rate::Rate;
+use homing_types::NodeId;
+pub use homing_types::rate::Rate;
 use tokio::sync::Semaphore;
 
 pub use self::exchange::REGISTRY_SERVICE;

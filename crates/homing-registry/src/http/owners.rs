@@ -4,7 +4,7 @@
 //! owner's proof for that agent. Claimants without a valid proof are ignored.
 
 use homing_api::Code;
-use homing_base::{Name, Now};
+use homing_types::{Name, Now};
 use serde::Serialize;
 
 use super::entities::uncached;

@@ -5,7 +5,7 @@
 use axum::http::{HeaderValue, StatusCode, header};
 use axum::response::{IntoResponse, Response};
 use homing_api::Code;
-use homing_base::{Generation, NodeId, RecordError, Wall};
+use homing_types::{Generation, NodeId, RecordError, Wall};
 use serde::Serialize;
 
 use crate::proof::ProofError;
@@ -292,7 +292,7 @@ impl From<ProofError> for Box<Problem> {
 
 #[cfg(test)]
 mod tests {
-    use homing_base::Seq;
+    use homing_types::Seq;
 
     use super::*;
 

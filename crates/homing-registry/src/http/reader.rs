@@ -17,8 +17,8 @@ use std::sync::Arc;
 
 use axum::extract::FromRequestParts;
 use axum::http::request::Parts;
-use homing_base::fleet::FleetId;
-use homing_base::{Name, NodeId, Now, Record};
+use homing_types::fleet::FleetId;
+use homing_types::{Name, NodeId, Now, Record};
 
 use super::audience::Audience;
 use super::problem::{Outcome, Problem};

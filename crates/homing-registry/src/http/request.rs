@@ -8,9 +8,9 @@ use axum::extract::{FromRequestParts, Path, Query};
 use axum::http::request::Parts;
 use axum::http::{HeaderMap, StatusCode, header};
 use homing_api::Code;
-use homing_base::Wall;
-use homing_base::limits::CERTIFIED_EXTRA_BYTES;
-use homing_base::sign1;
+use homing_types::Wall;
+use homing_types::limits::CERTIFIED_EXTRA_BYTES;
+use homing_types::sign1;
 use serde::Deserialize;
 use serde::de::DeserializeOwned;
 
@@ -114,7 +114,7 @@ pub(super) async fn json<T: DeserializeOwned>(
 
 /// Parses a JSON object in UTF-8, or in UTF-16 with a byte-order mark.
 pub(super) fn from_json<T: DeserializeOwned>(bytes: &[u8]) -> Outcome<T> {
-    let text = homing_base::text::decode(bytes).map_err(|e| {
+    let text = homing_types::text::decode(bytes).map_err(|e| {
         Problem::usage("the body is not valid UTF-8").why(e.to_string()).hint("send it as UTF-8")
     })?;
     let bytes = text.as_bytes();
@@ -187,7 +187,7 @@ pub(super) fn check_words(words: &[String]) -> Outcome<()> {
 
 /// Parses a timestamp from a query string. The time defaults to midnight and the zone to UTC.
 pub(super) fn timestamp(what: &str, text: &str) -> Outcome<Wall> {
-    let parsed = text.parse::<homing_base::time::Timestamp>().or_else(|error| {
+    let parsed = text.parse::<homing_types::time::Timestamp>().or_else(|error| {
         // An unescaped `+` in a query string arrives as a space.
         let (time, offset) = text.trim().rsplit_once(' ').ok_or(error)?;
         format!("{time}+{offset}").parse().map_err(|_| error)

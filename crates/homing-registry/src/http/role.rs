@@ -10,8 +10,8 @@ use std::time::Duration;
 use futures_util::future::join_all;
 use futures_util::stream::{self, StreamExt};
 use homing_api::ApiError;
-use homing_base::fleet::Membership;
-use homing_base::{Mono, NodeId, Record};
+use homing_types::fleet::Membership;
+use homing_types::{Mono, NodeId, Record};
 
 use super::audience::Audience;
 use super::federation::Hits;

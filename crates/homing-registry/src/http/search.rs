@@ -5,7 +5,7 @@ use std::collections::BTreeSet;
 use axum::body::Body;
 use axum::http::HeaderMap;
 use data_encoding::BASE64URL_NOPAD;
-use homing_base::NodeId;
+use homing_types::NodeId;
 use serde::{Deserialize, Serialize};
 
 use super::entities::{self, uncached};

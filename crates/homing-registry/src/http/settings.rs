@@ -3,7 +3,7 @@
 use std::net::SocketAddr;
 use std::time::Duration;
 
-use homing_base::rate::Rate;
+use homing_types::rate::Rate;
 use url::Url;
 
 use homing_http::address_range::AddressRange;

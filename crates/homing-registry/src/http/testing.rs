@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use homing_base::NodeId;
+use homing_types::NodeId;
 use tempfile::TempDir;
 
 use super::{Registry, Settings};

@@ -2,7 +2,7 @@
 //! and dial the agent without trusting the registry.
 
 use data_encoding::{BASE64URL_NOPAD, HEXLOWER};
-use homing_base::{Address, Now, Record, Wall};
+use homing_types::{Address, Now, Record, Wall};
 use serde::Serialize;
 use serde_json::Value;
 

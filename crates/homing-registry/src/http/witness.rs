@@ -18,7 +18,7 @@ use axum::http::{HeaderMap, StatusCode, header};
 use axum::response::IntoResponse;
 use data_encoding::BASE64;
 use homing_api::Code;
-use homing_base::NodeId;
+use homing_types::NodeId;
 
 use super::App;
 use super::problem::{Outcome, Problem};

@@ -3,9 +3,9 @@
 //! This untrusted text appears in terminals and web pages, so control and bidirectional characters
 //! (Unicode TR 9) become spaces. Whitespace is collapsed and long values are truncated.
 
-use homing_base::fleet::Membership;
-use homing_base::limits::{TAG_BYTES_MAX, TAGS_MAX as RECORD_TAGS_MAX};
-use homing_base::{Address, Name, Record};
+use homing_types::fleet::Membership;
+use homing_types::limits::{TAG_BYTES_MAX, TAGS_MAX as RECORD_TAGS_MAX};
+use homing_types::{Address, Name, Record};
 use serde_json::{Map, Value};
 
 use super::{EntityKind, Listing, Skill};

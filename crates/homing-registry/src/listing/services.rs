@@ -1,6 +1,6 @@
 //! Derives an agent's protocols from its services, and takes out the services that a caller is denied.
 
-use homing_base::{Record, Service};
+use homing_types::{Record, Service};
 
 use super::{Listing, service_tag};
 use crate::storage::{Filter, Match};

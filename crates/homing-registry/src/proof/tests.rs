@@ -2,7 +2,7 @@
 
 use std::assert_matches;
 
-use homing_base::{IdentityKey, Mono, Now, Wall};
+use homing_types::{IdentityKey, Mono, Now, Wall};
 
 use super::*;
 

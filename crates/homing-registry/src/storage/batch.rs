@@ -8,7 +8,7 @@
 
 use std::collections::BTreeMap;
 
-use homing_base::{Generation, NodeId, Now, Record, Seq, Wall};
+use homing_types::{Generation, NodeId, Now, Record, Seq, Wall};
 
 use super::database::{FromRow, Row};
 use super::decide::{self, Decision, Floor, Head, IdentityState};

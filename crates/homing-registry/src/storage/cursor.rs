@@ -6,7 +6,7 @@
 //! Positions are never reused, so concurrent inserts cause no duplicates or gaps. The fingerprint
 //! is not secret; a forged cursor only changes the starting position.
 
-use homing_base::NodeId;
+use homing_types::NodeId;
 use sha2::{Digest, Sha256};
 
 use super::{Cursor, StorageError};

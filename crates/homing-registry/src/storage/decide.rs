@@ -11,8 +11,8 @@
 //! *floor* (sequence, until). See spec/02-agent-record.md, "Sequence and precedence". Sequences are
 //! compared only within one generation of the key: a later one replaces, an earlier one is refused.
 
-use homing_base::limits::RECORD_LIFETIME_MAX;
-use homing_base::{Generation, Now, Rank, Record, RecordError, Seq, Wall};
+use homing_types::limits::RECORD_LIFETIME_MAX;
+use homing_types::{Generation, Now, Rank, Record, RecordError, Seq, Wall};
 
 use super::{ChangeKind, Put, StorageError};
 use crate::limits::SEQUENCE_MAX;

@@ -3,7 +3,7 @@
 //! A server goes when its agent withdraws, expires, takes another name or stops offering MCP. Its
 //! row stays if it returns, so a reader checks for that.
 
-use homing_base::{NodeId, Wall};
+use homing_types::{NodeId, Wall};
 
 use super::batch::EntityRow;
 use super::database::Param::{Bytes, Int};

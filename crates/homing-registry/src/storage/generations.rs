@@ -1,6 +1,6 @@
 //! The latest key of each protected identity, which is remembered after its entity is gone.
 
-use homing_base::{Generation, NodeId, Record, Wall};
+use homing_types::{Generation, NodeId, Record, Wall};
 
 use super::database::{Database, FromRow, Param, Row};
 use super::verified::VerifiedCache;

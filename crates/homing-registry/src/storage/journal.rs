@@ -3,7 +3,7 @@
 //! Other registries read it to catch up, and other instances to clear their caches. Every change
 //! gives its entry a new number, so a reader that has been away needs only its last number.
 
-use homing_base::{IpnsName, IpnsRecord, NodeId, PublicKey};
+use homing_types::{IpnsName, IpnsRecord, NodeId, PublicKey};
 
 use super::database::Param::{Bytes, Int};
 use super::database::{Database, FromRow, Row};

@@ -31,7 +31,7 @@ mod words;
 mod write;
 
 use async_trait::async_trait;
-use homing_base::{
+use homing_types::{
     Address, Generation, IpnsName, IpnsRecord, Name, NodeId, Now, Record, RecordError, Seq, Wall,
 };
 use serde::{Deserialize, Serialize};

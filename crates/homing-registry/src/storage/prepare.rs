@@ -1,7 +1,7 @@
 //! Computes index entries, JSON and digests before a transaction, so that the single writer does not
 //! have to. Imports use all processors.
 
-use homing_base::{Name, Record};
+use homing_types::{Name, Record};
 use sha2::{Digest, Sha256};
 
 use super::verified::damaged;

@@ -13,8 +13,8 @@
 use std::cmp::Ordering;
 use std::collections::BTreeSet;
 
-use homing_base::limits::RECORD_LIFETIME_MAX;
-use homing_base::{NodeId, Now, Wall};
+use homing_types::limits::RECORD_LIFETIME_MAX;
+use homing_types::{NodeId, Now, Wall};
 
 use super::terms::Mark;
 use super::words::{self, Facet, Profile, field};
@@ -324,7 +324,7 @@ pub(crate) fn window(query: &Query) -> (usize, usize) {
 
 #[cfg(test)]
 mod tests {
-    use homing_base::Mono;
+    use homing_types::Mono;
 
     use super::*;
     use crate::listing::Listing;

@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use homing_base::{Address, Name, NodeId, Now};
+use homing_types::{Address, Name, NodeId, Now};
 
 use super::cursor::List;
 use super::database::Param::{Bytes, Int, Text};

@@ -1,6 +1,6 @@
 //! Column encodings shared by both backends.
 
-use homing_base::{Name, Seq, Wall};
+use homing_types::{Name, Seq, Wall};
 
 use super::verified::damaged;
 use super::{ChangeKind, StorageError};

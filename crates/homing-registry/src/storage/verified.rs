@@ -6,7 +6,7 @@
 
 use std::collections::HashMap;
 
-use homing_base::{Record, UnverifiedRecord};
+use homing_types::{Record, UnverifiedRecord};
 use parking_lot::Mutex;
 use sha2::{Digest, Sha256};
 

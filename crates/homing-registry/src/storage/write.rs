@@ -1,6 +1,6 @@
 //! The requests that callers queue for a backend's writer, and their answers.
 
-use homing_base::{IpnsRecord, NodeId, Now, Wall};
+use homing_types::{IpnsRecord, NodeId, Now, Wall};
 use tokio::sync::{mpsc, oneshot};
 
 use super::database::Database;

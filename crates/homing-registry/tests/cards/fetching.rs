@@ -4,12 +4,12 @@ use std::assert_matches;
 use std::sync::Arc;
 use std::time::Duration;
 
-use homing_base::record::CardRef;
-use homing_base::{AgentRecord, IdentityKey, InstanceId, Record, Seq, Wall};
 use homing_registry::cards::signature::{Keys, Signer};
 use homing_registry::cards::target::TargetError;
 use homing_registry::cards::{Card, FetchError, Fetcher};
 use homing_testing::until_async;
+use homing_types::record::CardRef;
+use homing_types::{AgentRecord, IdentityKey, InstanceId, Record, Seq, Wall};
 use sha2::{Digest, Sha256};
 use tokio::sync::watch;
 
@@ -217,7 +217,7 @@ async fn keys_are_fetched_from_the_cards_own_origin_only() {
         let mut card = full_card();
         let bare = Card::parse(card.to_string().as_bytes()).unwrap();
         let payload = homing_registry::cards::canonical::payload(&bare);
-        let signature = homing_base::jws::sign(&key, &protected, &payload).unwrap();
+        let signature = homing_types::jws::sign(&key, &protected, &payload).unwrap();
         let signature = data_encoding::BASE64URL_NOPAD.encode(&signature.0);
         card["signatures"] =
             serde_json::json!([{ "protected": protected, "signature": signature }]);

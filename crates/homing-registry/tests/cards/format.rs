@@ -180,7 +180,7 @@ fn a_did_key_round_trips_and_other_text_is_rejected() {
         assert_eq!(did_key::decode(wrong), None, "{wrong}");
     }
     for seed in 0..=255 {
-        let key = homing_base::IdentityKey::from_seed([seed; 32]).public();
+        let key = homing_types::IdentityKey::from_seed([seed; 32]).public();
         assert_eq!(did_key::decode(&did_key::encode(&key)), Some(key));
     }
 }
@@ -244,7 +244,7 @@ fn lint_reports_the_location_of_every_error() {
 /// Mutated bytes never cause a panic and never verify as the signed card.
 #[test]
 fn a_card_with_one_byte_changed_is_never_verified_as_another() {
-    let key = homing_base::IdentityKey::from_seed([9; 32]);
+    let key = homing_types::IdentityKey::from_seed([9; 32]);
     let card = Card::parse(full_card().to_string().as_bytes()).unwrap();
     let signed = sign(&card, &key).unwrap();
     let keys = Keys::of_identity(key.public());

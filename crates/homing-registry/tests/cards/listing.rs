@@ -1,11 +1,11 @@
 //! Tests how listings are derived from records and cards, including limits and sanitising.
 
-use homing_base::{AgentRecord, IdentityKey, InstanceId, Record, Seq, Wall};
 use homing_registry::cards::Card;
 use homing_registry::limits::{
     CATEGORY_CHARS_MAX, PROTOCOLS_MAX, SKILLS_MAX, SUMMARY_CHARS_MAX, TAGS_MAX, TITLE_CHARS_MAX,
 };
 use homing_registry::listing::{EntityKind, Listing};
+use homing_types::{AgentRecord, IdentityKey, InstanceId, Record, Seq, Wall};
 use serde_json::{Value, json};
 
 use crate::cards::support::{V03, full_card};
@@ -98,7 +98,7 @@ fn control_and_bidirectional_characters_are_removed() {
 
 #[test]
 fn a_mesh_address_is_not_listed_as_a_service_url() {
-    let own = homing_base::Address::of(&record(|_| {}).node_id());
+    let own = homing_types::Address::of(&record(|_| {}).node_id());
     let listing = of(&json!({ "name": "a", "supportedInterfaces": [
         { "url": format!("http://[{own}]:8080/"), "protocolBinding": "JSONRPC" },
         { "url": "https://a.example.com/", "protocolBinding": "JSONRPC" },

@@ -1,12 +1,12 @@
 //! Tests signing and verifying cards.
 
 use data_encoding::BASE64URL_NOPAD;
-use homing_base::root::Predecessor;
-use homing_base::{IdentityKey, RootKey, Wall, jws};
 use homing_registry::cards::canonical::{jcs, payload};
 use homing_registry::cards::jwks::{self, Jwk};
 use homing_registry::cards::signature::{Keys, Signer, Verdict, check, key_urls, sign};
 use homing_registry::cards::{Card, did_key};
+use homing_types::root::Predecessor;
+use homing_types::{IdentityKey, RootKey, Wall, jws};
 use ring::rand::SystemRandom;
 use ring::signature::{ECDSA_P256_SHA256_FIXED_SIGNING, EcdsaKeyPair, KeyPair};
 use serde_json::{Value, json};

@@ -5,10 +5,10 @@ use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
 use async_trait::async_trait;
-use homing_base::{NodeId, Record, Service};
 use homing_registry::cards::{FetchError, Fetcher, FetcherConfig};
 use homing_registry::entity::EntityKey;
 use homing_registry::network::{Found, Network, NetworkError, NetworkPeer, NetworkStats, Tunnel};
+use homing_types::{NodeId, Record, Service};
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 
 use crate::cards::fetching::record;

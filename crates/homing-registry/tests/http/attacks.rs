@@ -1,9 +1,9 @@
 //! Replays attacks that succeed against the closest comparable system. Those that need gossip or
 //! the DHT are in the simulator; `SECURITY.md` lists them all.
 
-use homing_base::{AgentRecord, Wall};
 use homing_registry::http::{AddressRange, Rate, Settings};
 use homing_registry::proof::OwnerProof;
+use homing_types::{AgentRecord, Wall};
 use hyper::body::Bytes;
 use serde_json::json;
 
@@ -15,10 +15,10 @@ use crate::http::support::{
 #[tokio::test]
 async fn attack_01_an_unsigned_record_is_not_served() {
     let server = Server::start().await;
-    let unsigned = homing_base::cbor::encode(&content(&key(1), "a", 5));
+    let unsigned = homing_types::cbor::encode(&content(&key(1), "a", 5));
     server.cose("POST", "/v1/entities", &unsigned).await.refused(400, "usage");
     let by_another =
-        homing_base::sign1::sign(&key(2), homing_base::sign1::Domain::AgentRecord, &unsigned);
+        homing_types::sign1::sign(&key(2), homing_types::sign1::Domain::AgentRecord, &unsigned);
     server.cose("POST", "/v1/entities", &by_another).await.refused(422, "signature_invalid");
     server.get("/v1/entities/a").await.refused(404, "not_found");
 }

@@ -102,7 +102,7 @@ fn fuzzer_data(folder: &Path) {
     let mut keys = String::from("homing.nobody/nothing nobody ");
     for seed in 1..=8 {
         let id = key(seed).node_id();
-        keys.push_str(&format!("{id} {} agent-{seed} ", homing_base::Address::of(&id)));
+        keys.push_str(&format!("{id} {} agent-{seed} ", homing_types::Address::of(&id)));
         put(format!("renewed-{seed}.cose"), record(seed, "renewed", 7).bytes());
         put(format!("older-{seed}.cose"), record(seed, "older", 0).bytes());
         let heartbeat =

@@ -7,11 +7,11 @@ use async_trait::async_trait;
 use axum::Router;
 use axum::routing::post;
 use data_encoding::BASE64URL_NOPAD;
-use homing_base::{AgentRecord, NodeId, Record, Service, Wall};
 use homing_registry::entity::EntityKey;
 use homing_registry::http::{REGISTRY_SERVICE, Registry, Settings, serve_peer};
 use homing_registry::network::{Found, Network, NetworkError, NetworkPeer, NetworkStats, Tunnel};
 use homing_testing::ReservedPort;
+use homing_types::{AgentRecord, NodeId, Record, Service, Wall};
 use serde_json::{Value, json};
 use tokio::net::TcpListener;
 

@@ -4,10 +4,10 @@ use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
 use async_trait::async_trait;
-use homing_base::ipns::{IpnsContent, validity_text};
-use homing_base::{IpnsName, IpnsRecord, NodeId, Record, Service, Wall};
 use homing_registry::entity::EntityKey;
 use homing_registry::network::{Found, Network, NetworkError, NetworkPeer, NetworkStats, Tunnel};
+use homing_types::ipns::{IpnsContent, validity_text};
+use homing_types::{IpnsName, IpnsRecord, NodeId, Record, Service, Wall};
 
 use crate::http::support::{Reply, Server, key, registry_id, settings};
 

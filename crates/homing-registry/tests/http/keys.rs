@@ -1,10 +1,10 @@
 //! Agents and owners with working keys.
 
-use homing_base::root::Predecessor;
-use homing_base::{IdentityKey, Record, RootKey};
 use homing_registry::cards::{Card, signature};
 use homing_registry::http::{Rate, Settings};
 use homing_registry::proof::Heartbeat;
+use homing_types::root::Predecessor;
+use homing_types::{IdentityKey, Record, RootKey};
 use serde_json::json;
 
 use crate::http::owners::vouched_card;
@@ -52,7 +52,7 @@ async fn a_replaced_key_is_told_why_it_is_refused() {
         "verified"
     );
 
-    let retirement = RootKey::from_seed([1; 32]).retire(homing_base::Wall(1)).unwrap();
+    let retirement = RootKey::from_seed([1; 32]).retire(homing_types::Wall(1)).unwrap();
     server.cose("DELETE", &path, retirement.bytes()).await.ok(200);
     server.get(&path).await.refused(410, "withdrawn");
     let problem =

@@ -10,7 +10,7 @@ async fn an_agent_is_found_by_node_id_address_and_name_as_json_or_as_it_was_sign
     let signed = record(1, "planner", 10);
     server.register(&signed).await.ok(201);
     let id = key(1).node_id();
-    for asked in [id.to_string(), homing_base::Address::of(&id).to_string(), "planner".into()] {
+    for asked in [id.to_string(), homing_types::Address::of(&id).to_string(), "planner".into()] {
         for _ in 0..2 {
             let path = format!("/v1/entities/{asked}");
             let reply = server.get(&path).await;

@@ -3,11 +3,11 @@
 use axum::Router;
 use axum::body::Bytes;
 use axum::routing::post;
-use homing_base::{Record, Wall};
 use homing_registry::http::Settings;
 use homing_registry::http::mesh::wire::{Item, Message, Reply, Request};
 use homing_registry::proof::Heartbeat;
 use homing_testing::until_async;
+use homing_types::{Record, Wall};
 use serde_json::json;
 
 use crate::http::support::{Server, card, key, record, settings, tombstone, wall, with_card};

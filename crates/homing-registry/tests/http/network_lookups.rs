@@ -5,11 +5,11 @@ use std::sync::atomic::{AtomicUsize, Ordering};
 use std::time::Duration;
 
 use async_trait::async_trait;
-use homing_base::{NodeId, Record, Service};
 use homing_registry::entity::EntityKey;
 use homing_registry::network::{
     Found, Layer, Network, NetworkError, NetworkPeer, NetworkStats, Tunnel,
 };
+use homing_types::{NodeId, Record, Service};
 
 use crate::http::support::{Server, key, record, registry_id, settings};
 

@@ -1,8 +1,8 @@
 //! Tests owner proofs.
 
-use homing_base::{IdentityKey, Wall};
 use homing_registry::proof::OwnerProof;
 use homing_testing::until_async;
+use homing_types::{IdentityKey, Wall};
 use serde_json::json;
 
 use crate::http::support::{Server, card, key, record, wall, with_card};
@@ -33,12 +33,12 @@ async fn an_owner_by_node_id_address_or_name_resolves_to_its_agent() {
     assert_eq!(view["owner"], json!(owner.node_id()));
     server.register(&record(3, "planner", 1)).await.ok(201);
     let id = owner.node_id();
-    for who in [id.to_string(), homing_base::Address::of(&id).to_string(), "acme".into()] {
+    for who in [id.to_string(), homing_types::Address::of(&id).to_string(), "acme".into()] {
         let owned = server.get(&format!("/v1/resolve/{who}/planner")).await.ok(200);
         assert_eq!(owned["entity"]["node_id"], json!(key(2).node_id()), "{who}");
         let proof = owned["proof"].as_str().unwrap();
         let proof = data_encoding::BASE64URL_NOPAD.decode(proof.as_bytes()).unwrap();
-        let now = homing_base::Now { wall: wall(), ..Default::default() };
+        let now = homing_types::Now { wall: wall(), ..Default::default() };
         assert!(OwnerProof::verify(&proof, &key(2).node_id(), now).is_ok(), "anybody can check it");
     }
     let filtered = server.get(&format!("/v1/entities?owner={id}")).await.ok(200);

@@ -3,13 +3,13 @@
 use std::sync::Arc;
 
 use data_encoding::BASE64URL_NOPAD;
-use homing_base::record::CardRef;
-use homing_base::{AgentRecord, IdentityKey, InstanceId, NodeId, Record, Seq, Wall};
 use homing_registry::cards::{Fetcher, FetcherConfig};
 use homing_registry::http::{Registry, Settings, serve};
 use homing_registry::network::{Network, StandaloneNetwork};
 use homing_registry::storage::sqlite::SqliteStorage;
 use homing_testing::WAIT_LIMIT;
+use homing_types::record::CardRef;
+use homing_types::{AgentRecord, IdentityKey, InstanceId, NodeId, Record, Seq, Wall};
 use http_body_util::{BodyExt, Full};
 use hyper::body::{Bytes, Incoming};
 use hyper::{HeaderMap, Request, Response};

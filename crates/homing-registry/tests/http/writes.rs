@@ -1,7 +1,7 @@
 //! Tests registration, replacement, withdrawal and heartbeats.
 
-use homing_base::{AgentRecord, Wall};
 use homing_registry::proof::Heartbeat;
+use homing_types::{AgentRecord, Wall};
 
 use crate::http::support::{Server, card, content, key, record, tombstone, wall, with_card};
 
@@ -81,7 +81,7 @@ async fn a_path_names_the_identity_that_signed() {
     let other = format!("/v1/entities/{}", key(2).node_id());
     server.cose("PUT", &other, record(1, "a", 5).bytes()).await.refused(400, "usage");
     server.cose("PUT", "/v1/entities/a", record(1, "a", 5).bytes()).await.refused(400, "usage");
-    let own = format!("/v1/entities/{}", homing_base::Address::of(&key(1).node_id()));
+    let own = format!("/v1/entities/{}", homing_types::Address::of(&key(1).node_id()));
     assert_eq!(server.cose("PUT", &own, record(1, "a", 5).bytes()).await.status, 201);
     let living = record(1, "a", 6);
     server.cose("DELETE", &own, living.bytes()).await.refused(400, "usage");

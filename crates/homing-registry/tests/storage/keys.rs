@@ -3,10 +3,10 @@
 use std::assert_matches;
 use std::sync::Arc;
 
-use homing_base::root::Predecessor;
-use homing_base::{Generation, RootKey, Seq, Wall};
 use homing_registry::limits::SEQUENCE_MAX;
 use homing_registry::storage::{Put, Registration, Storage};
+use homing_types::root::Predecessor;
+use homing_types::{Generation, RootKey, Seq, Wall};
 
 use crate::storage::fixtures::{Draft, HOUR, T0, at, draft, key};
 

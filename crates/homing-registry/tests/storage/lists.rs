@@ -3,11 +3,11 @@
 use std::assert_matches;
 use std::sync::Arc;
 
-use homing_base::{Address, Wall};
 use homing_registry::entity::Status;
 use homing_registry::limits::HISTORY_MAX;
 use homing_registry::listing::EntityKind;
 use homing_registry::storage::{ChangeKind, Cursor, Filter, Storage, StorageError};
+use homing_types::{Address, Wall};
 
 use crate::storage::fixtures::{HOUR, T0, at, draft, key};
 

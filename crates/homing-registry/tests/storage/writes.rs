@@ -3,9 +3,9 @@
 use std::assert_matches;
 use std::sync::Arc;
 
-use homing_base::{Seq, Wall};
 use homing_registry::entity::Status;
 use homing_registry::storage::{ChangeKind, Deletions, Put, Query, Storage, StorageError, Subject};
+use homing_types::{Seq, Wall};
 
 use crate::storage::fixtures::{HOUR, T0, at, card, draft, key};
 

@@ -4,14 +4,14 @@
 
 use std::time::Duration;
 
-use homing_base::derived::Delegation;
-use homing_base::{IdentityKey, NodeId, Wall, cbor};
 use homing_core::audit::note::KeyType;
 use homing_core::audit::tree::consistency_proof;
 use homing_core::audit::{
     Checkpoint, Consistency, Fact, Frontier, Hash, NoteSigner, PURPOSE_LOG, SignedNote, origin,
 };
 use homing_core::io::{LogEvent, LogRequest};
+use homing_types::derived::Delegation;
+use homing_types::{IdentityKey, NodeId, Wall, cbor};
 
 use super::mesh::{Event, Mesh};
 use super::run::{AgentIx, RunIx};

@@ -6,10 +6,10 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
-use homing_base::limits::RECORD_LIFETIME_MAX;
-use homing_base::{Address, IdentityKey, InstanceId, Mono, NodeId, RelayRef, Ticket};
 use homing_core::Agent;
 use homing_core::io::{Door, PeerHint, PeerRef, ReferenceSettings, Settings};
+use homing_types::limits::RECORD_LIFETIME_MAX;
+use homing_types::{Address, IdentityKey, InstanceId, Mono, NodeId, RelayRef, Ticket};
 
 use super::clock::HostClock;
 use super::driver::{Driver, Speed};

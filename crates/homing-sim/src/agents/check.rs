@@ -8,12 +8,12 @@
 
 use std::collections::BTreeMap;
 
-use homing_base::limits::RECORD_BYTES_MAX;
-use homing_base::sign1::Envelope;
-use homing_base::{AgentRecord, Mono, NodeId, Rank, StatementKind, UnverifiedRecord};
 use homing_core::Message;
 use homing_core::io::{Answer, DialTarget, Door, Event as Notice, Failure, Write};
 use homing_core::limits::{LINKS_MAX, LINKS_PUBLIC_MAX};
+use homing_types::limits::RECORD_BYTES_MAX;
+use homing_types::sign1::Envelope;
+use homing_types::{AgentRecord, Mono, NodeId, Rank, StatementKind, UnverifiedRecord};
 
 use super::clock::timestamp;
 use super::hostile::keep;

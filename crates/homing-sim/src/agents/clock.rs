@@ -1,6 +1,6 @@
 //! Host clocks with drift and skew. Agents see only their host's clocks.
 
-use homing_base::{Mono, Now, Wall};
+use homing_types::{Mono, Now, Wall};
 
 /// The true wall-clock time at the start: 2026-11-21T03:00:00Z.
 pub(super) const EPOCH: Wall = Wall(1_795_230_000_000);

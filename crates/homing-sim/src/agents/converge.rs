@@ -8,9 +8,9 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-use homing_base::{NodeId, StatementKind};
 use homing_core::io::{Answer, Command, TrustState};
 use homing_core::view::PeerView;
+use homing_types::{NodeId, StatementKind};
 
 use super::link::LinkIx;
 use super::mesh::Mesh;

@@ -6,8 +6,8 @@
 use std::net::SocketAddr;
 use std::time::Duration;
 
-use homing_base::{InstanceId, RelayRef};
 use homing_core::io::{DialError, DialId, DialTarget, Door, Input, LinkId};
+use homing_types::{InstanceId, RelayRef};
 
 use super::link::{End, Lane, Link, LinkIx, Paths, RelayIx};
 use super::mesh::{Event, Mesh};

@@ -6,11 +6,11 @@
 use std::collections::BTreeMap;
 use std::net::SocketAddr;
 
-use homing_base::statement::SignedStatement;
-use homing_base::{Name, NodeId, Now, Rank, Record, Wall};
 use homing_core::audit::witness::{Fork, StoredCheckpoint, WitnessWrite};
 use homing_core::io::{Batch, Stored, StoredReferences, Write};
 use homing_dht::{Contact, Reach};
+use homing_types::statement::SignedStatement;
+use homing_types::{Name, NodeId, Now, Rank, Record, Wall};
 
 use super::mailbox::Mailbox;
 

@@ -10,10 +10,10 @@
 use std::collections::{BTreeMap, VecDeque};
 use std::time::Duration;
 
-use homing_base::Mono;
 use homing_core::io::{LinkId, PortEvent, RequestId};
 use homing_core::writes::{Commit, Held, Wait, WriteQueue, reply_wait};
 use homing_core::{Agent, Answer, Command, Failure, Input, Output};
+use homing_types::Mono;
 
 use super::link::LinkIx;
 use super::mesh::{Action, Mesh};

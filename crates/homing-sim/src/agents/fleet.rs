@@ -2,10 +2,10 @@
 
 use std::time::Duration;
 
-use homing_base::fleet::{Body, FleetId, Invitation, Ledger, MemberName, NoticeId, TagRef, Token};
-use homing_base::{IdentityKey, Name, NodeId};
 use homing_core::Command;
 use homing_core::io::{FleetCommand, PeerRef};
+use homing_types::fleet::{Body, FleetId, Invitation, Ledger, MemberName, NoticeId, TagRef, Token};
+use homing_types::{IdentityKey, Name, NodeId};
 use serde_json::{Value, json};
 
 use super::mesh::Mesh;

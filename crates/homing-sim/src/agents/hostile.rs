@@ -5,15 +5,15 @@
 
 use std::time::Duration;
 
-use homing_base::limits::MESSAGE_BYTES_MAX;
-use homing_base::sign1::{self, Domain};
-use homing_base::{AgentRecord, IdentityKey, InstanceId, Now, Seq, Wall, cbor};
 use homing_core::Message;
 use homing_core::io::{DialId, DialTarget, Door, Input, LinkId};
 use homing_core::message::{
     Candidates, EndpointProof, Hello, LookupKey, LookupRequest, MESH_VERSION,
     Network as Measurements, TrustSync,
 };
+use homing_types::limits::MESSAGE_BYTES_MAX;
+use homing_types::sign1::{self, Domain};
+use homing_types::{AgentRecord, IdentityKey, InstanceId, Now, Seq, Wall, cbor};
 
 use super::link::Frame;
 use super::mesh::{Event, Mesh};

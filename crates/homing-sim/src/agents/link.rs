@@ -6,8 +6,8 @@
 use std::collections::VecDeque;
 use std::time::Duration;
 
-use homing_base::{InstanceId, Mono};
 use homing_core::io::{DialId, Door, LinkId};
+use homing_types::{InstanceId, Mono};
 
 use super::run::RunIx;
 use crate::world::Random;

@@ -2,8 +2,8 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use homing_base::{MessageId, NodeId, Topic};
 use homing_core::io::{InboxId, Incoming, MessageWrite, Outgoing, StoredMessages, StoredReceipt};
+use homing_types::{MessageId, NodeId, Topic};
 
 /// The outbox, inbox, replies and subscriptions, with a history of arrivals.
 #[derive(Clone, Debug, Default)]

@@ -10,11 +10,11 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
-use homing_base::fleet::Token;
-use homing_base::{IdentityKey, InstanceId, Mono, Name, NodeId, Now, RelayRef};
 use homing_core::io::{
     DhtSettings, DialId, Door, GossipSettings, Input, LinkUp, LogEvent, PeerHint,
 };
+use homing_types::fleet::Token;
+use homing_types::{IdentityKey, InstanceId, Mono, Name, NodeId, Now, RelayRef};
 
 use super::audit::AuditLog;
 use super::calls::Calls;
@@ -240,7 +240,7 @@ impl Mesh {
     /// Creates a mesh without hosts.
     #[must_use]
     pub fn new(seed: u64) -> Self {
-        homing_base::verification::cache_on_this_thread();
+        homing_types::verification::cache_on_this_thread();
         let mut world = World::new(Random::new(seed), EPOCH);
         world.later(Duration::from_secs(1), Event::Tick);
         Self { seed, world, ..Self::default() }

@@ -10,7 +10,7 @@
 use std::net::{Ipv4Addr, SocketAddr, SocketAddrV4};
 use std::time::Duration;
 
-use homing_base::Mono;
+use homing_types::Mono;
 use serde::Deserialize;
 
 /// How long a mapping lasts after the last outbound packet (RFC 4787 §4.3).

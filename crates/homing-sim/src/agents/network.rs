@@ -10,7 +10,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::net::{Ipv4Addr, SocketAddr};
 use std::time::Duration;
 
-use homing_base::Mono;
+use homing_types::Mono;
 
 use super::clock::HostClock;
 use super::nat::{NatBox, NatKind};

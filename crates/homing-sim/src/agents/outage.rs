@@ -9,9 +9,9 @@
 use std::fmt;
 use std::time::Duration;
 
-use homing_base::Mono;
-use homing_base::fleet::{Body, Token};
 use homing_core::io::{DhtSettings, GossipSettings};
+use homing_types::Mono;
+use homing_types::fleet::{Body, Token};
 use serde_json::json;
 
 use super::calls::{Denial, Request};

@@ -3,9 +3,9 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
-use homing_base::{InstanceId, Mono, NodeId};
 use homing_core::Agent;
 use homing_core::io::{Answer, DialId, DialTarget, Door, Failure, LinkId, RequestId};
+use homing_types::{InstanceId, Mono, NodeId};
 
 use super::driver::Driver;
 use super::hostile::Hostile;

@@ -184,7 +184,7 @@ impl Mesh {
         }
     }
 
-    fn expel(&mut self, run: RunIx, endpoint: homing_base::InstanceId) {
+    fn expel(&mut self, run: RunIx, endpoint: homing_types::InstanceId) {
         self.runs[run.0].admitted.remove(&endpoint);
         self.sever(run, |stream, far| stream.endpoints[far] == endpoint);
         self.cut_calls(run, |other| other.main == endpoint);
@@ -199,7 +199,7 @@ impl Mesh {
     }
 
     /// Force-closes a link to an expelled peer.
-    fn cut_expelled(&mut self, run: RunIx, link: LinkId, endpoint: homing_base::InstanceId) {
+    fn cut_expelled(&mut self, run: RunIx, link: LinkId, endpoint: homing_types::InstanceId) {
         if self.runs[run.0].admitted.contains(&endpoint) {
             return;
         }
@@ -412,7 +412,7 @@ impl Mesh {
             Output::Reply { request, .. } => (39, request.0.to_be_bytes().to_vec()),
             Output::Notify(_) => (40, Vec::new()),
             Output::Heard { record, .. } => (41, record.bytes().to_vec()),
-            Output::Audit { fact, .. } => (42, homing_base::cbor::encode(fact)),
+            Output::Audit { fact, .. } => (42, homing_types::cbor::encode(fact)),
             Output::AuditLog(_) | Output::Keeper { .. } | Output::LinkReplaced(_) => {
                 (43, Vec::new())
             }

@@ -3,8 +3,8 @@
 
 use std::time::Duration;
 
-use homing_base::{InstanceId, NodeId, Service};
 use homing_core::io::{Command, DialTarget, Door, PeerRef};
+use homing_types::{InstanceId, NodeId, Service};
 
 use super::mesh::{Canary, Event, Mesh};
 use super::run::{CommandKind, RunIx};

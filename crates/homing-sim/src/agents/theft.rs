@@ -9,10 +9,10 @@
 use std::collections::BTreeSet;
 use std::time::Duration;
 
-use homing_base::root::Predecessor;
-use homing_base::{AgentRecord, IdentityKey, Record, RootKey, Seq};
 use homing_core::Message;
 use homing_core::io::{Answer, DialTarget, Door, LinkId, Output, Slot, Write};
+use homing_types::root::Predecessor;
+use homing_types::{AgentRecord, IdentityKey, Record, RootKey, Seq};
 
 use super::fault::MovedState;
 use super::mesh::Mesh;

@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use clap::ValueEnum;
-use homing_base::fleet::{Body, NoticeId, Token};
+use homing_types::fleet::{Body, NoticeId, Token};
 use serde_json::json;
 
 use super::calls::{Denial, Request};

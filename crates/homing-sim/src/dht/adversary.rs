@@ -1,9 +1,9 @@
 //! Malicious DHT nodes. They maintain routing tables and answer pings to stay in the network, but
 //! sabotage lookups and stores.
 
-use homing_base::{NodeId, Wall};
 use homing_dht::cluster::Leaf;
 use homing_dht::{Body, Verdict};
+use homing_types::{NodeId, Wall};
 
 use super::value::{Contact, SimLocator, SimValue};
 

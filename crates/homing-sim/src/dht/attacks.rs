@@ -3,8 +3,8 @@
 
 use std::collections::{BTreeSet, VecDeque};
 
-use homing_base::{Name, Seq};
 use homing_dht::{Body, Class, DhtCommand, Message, Outcome, Slot};
+use homing_types::{Name, Seq};
 
 use super::adversary::Role;
 use super::network::Op;

@@ -1,9 +1,9 @@
 //! The interface between the simulated world and a DHT implementation.
 
-use homing_base::{Mono, NodeId, Now};
 use homing_dht::{
     Class, CommandId, Dht, DhtCommand, DhtInput, DhtOutput, Message, Mode, Outcome, Report, Slot,
 };
+use homing_types::{Mono, NodeId, Now};
 
 use super::adversary::Liar;
 use super::oracle::Oracle;

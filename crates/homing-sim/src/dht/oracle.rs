@@ -1,8 +1,8 @@
 //! The true membership of the network, which simulated nodes cannot see.
 
-use homing_base::NodeId;
 use homing_dht::contact::id_prefix;
 use homing_dht::table::descend;
+use homing_types::NodeId;
 
 /// All live nodes, sorted by ID.
 #[derive(Clone, Debug, Default)]

@@ -3,9 +3,9 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-use homing_base::{NodeId, Record};
 use homing_dht::mode::Advisor;
 use homing_dht::{Body, DhtCommand, Outcome, Recovery};
+use homing_types::{NodeId, Record};
 
 use super::adversary::Role;
 use super::machine::Kademlia;
@@ -269,7 +269,7 @@ impl<'s, V: SimValue> Runner<'s, V> {
         }))
     }
 
-    fn converge(&mut self, start: homing_base::Mono, at_once: f64, before: &BTreeMap<u32, u64>) {
+    fn converge(&mut self, start: homing_types::Mono, at_once: f64, before: &BTreeMap<u32, u64>) {
         let mut result = Convergence { right_at_once: at_once, ..Convergence::default() };
         loop {
             let elapsed = self.network.world.time.since(start).as_secs_f64();

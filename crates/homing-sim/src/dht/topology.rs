@@ -5,7 +5,7 @@
 
 use std::time::Duration;
 
-use homing_base::Mono;
+use homing_types::Mono;
 use serde::{Deserialize, Serialize};
 
 use crate::span::Span;

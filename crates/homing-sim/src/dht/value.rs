@@ -6,10 +6,10 @@
 use std::cmp::Ordering;
 use std::time::Duration;
 
-use homing_base::{AgentRecord, IdentityKey, InstanceId, Name, NodeId, Now, Record, Seq, Wall};
 use homing_dht::contact::id_prefix;
 use homing_dht::value::id_fits;
 use homing_dht::{InvalidValue, Kind, Locator, Slot, Value};
+use homing_types::{AgentRecord, IdentityKey, InstanceId, Name, NodeId, Now, Record, Seq, Wall};
 
 use crate::world::Random;
 

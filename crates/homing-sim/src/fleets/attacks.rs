@@ -1,8 +1,8 @@
 //! Hostile members, which hold a worker token and present bad memberships to members and relays.
 
-use homing_base::fleet::{Action, Body, Membership, Notice, Policy, Terms};
-use homing_base::{IdentityKey, NodeId, Wall};
 use homing_core::fleets::wire::{Exchange, FleetHello, FleetMessage, Summary};
+use homing_types::fleet::{Action, Body, Membership, Notice, Policy, Terms};
+use homing_types::{IdentityKey, NodeId, Wall};
 use serde::Serialize;
 
 use super::fleet::{Fleet, name};

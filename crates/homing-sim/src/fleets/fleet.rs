@@ -2,14 +2,14 @@
 
 use std::time::Duration;
 
-use homing_base::fleet::{
-    Action, Body, FleetId, Invitation, Ledger, Membership, Policy, Rule, Selector, Token,
-};
-use homing_base::{AgentRecord, IdentityKey, InstanceId, Name, NodeId, Seq};
 use homing_core::fleets::limits::{MEMBERS_MAX, PAGE_MEMBERS_MAX, REPORT_INTERVAL};
 use homing_core::fleets::{Interest, Need};
 use homing_core::io::RequestId;
 use homing_core::message::LookupKey;
+use homing_types::fleet::{
+    Action, Body, FleetId, Invitation, Ledger, Membership, Policy, Rule, Selector, Token,
+};
+use homing_types::{AgentRecord, IdentityKey, InstanceId, Name, NodeId, Seq};
 
 use super::network::Network;
 use super::{Report, Scenario};

@@ -3,9 +3,9 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-use homing_base::{IdentityKey, NodeId, Now, Wall};
 use homing_core::fleets::wire::FleetMessage;
 use homing_core::fleets::{Fleets, FleetsOutput, PeerInfo};
+use homing_types::{IdentityKey, NodeId, Now, Wall};
 
 use crate::world::{Model, Random, World};
 

@@ -1,7 +1,7 @@
 //! Small runs of the fleet scenario.
 
-use homing_base::IdentityKey;
-use homing_base::fleet::{Membership, Terms};
+use homing_types::IdentityKey;
+use homing_types::fleet::{Membership, Terms};
 
 use super::fleet::Fleet;
 use super::*;

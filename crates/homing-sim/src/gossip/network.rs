@@ -6,10 +6,10 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-use homing_base::limits::RECORDS_PER_MESSAGE_MAX;
-use homing_base::{Mono, NodeId, Seq};
 use homing_dht::Class;
 use homing_gossip::{Gossip, GossipInput, GossipOutput, Message, Ranges, RecordInTransit, Value};
+use homing_types::limits::RECORDS_PER_MESSAGE_MAX;
+use homing_types::{Mono, NodeId, Seq};
 
 use super::record::SimRecord;
 use super::report::AttackStats;

@@ -3,9 +3,9 @@
 use std::cmp::Ordering;
 use std::sync::Arc;
 
-use homing_base::{Name, NodeId, Now, Seq, Wall};
 use homing_dht::Value as _;
 use homing_gossip::{Claim, InvalidValue, Value};
+use homing_types::{Name, NodeId, Now, Seq, Wall};
 
 use crate::dht::value::Token;
 

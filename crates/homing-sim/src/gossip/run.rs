@@ -3,7 +3,7 @@
 use std::ops::Range;
 use std::time::Duration;
 
-use homing_base::NodeId;
+use homing_types::NodeId;
 
 use super::graph::some_below;
 use super::network::{Network, Role};

@@ -13,8 +13,8 @@ use std::io::{BufRead, BufReader, Cursor, Read};
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
-use homing_base::text;
-use homing_base::time::Timestamp;
+use homing_types::text;
+use homing_types::time::Timestamp;
 use serde::Deserialize;
 
 use super::limits::{

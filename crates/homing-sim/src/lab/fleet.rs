@@ -150,7 +150,7 @@ impl Fleet {
             return Err(no_scenario(format!("larger than {FLEET_BYTES_MAX} bytes")));
         }
         let bytes = std::fs::read(path).map_err(unreadable)?;
-        let text = homing_base::text::decode(&bytes).map_err(|e| no_scenario(e.to_string()))?;
+        let text = homing_types::text::decode(&bytes).map_err(|e| no_scenario(e.to_string()))?;
         let mut fleet: Self =
             toml::from_str(&text).map_err(|e| no_scenario(describe_error(&e, &text)))?;
         if let (Some(events), Some(folder)) = (&fleet.events, path.parent()) {

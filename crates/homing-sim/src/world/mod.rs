@@ -13,7 +13,7 @@ mod traffic;
 
 use std::time::Duration;
 
-use homing_base::{Mono, Now, Wall};
+use homing_types::{Mono, Now, Wall};
 
 use queue::Queue;
 pub(crate) use random::Random;

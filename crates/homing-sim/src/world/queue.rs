@@ -4,7 +4,7 @@
 
 use std::collections::{BTreeMap, VecDeque};
 
-use homing_base::Mono;
+use homing_types::Mono;
 
 const SLOT_US: u64 = 1_000;
 

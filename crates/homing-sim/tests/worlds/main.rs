@@ -117,7 +117,7 @@ impl Expectations for Mesh {
         self.run_for(secs(4));
         let answered = self.runs[run.0].answered.get(&request);
         let answered = answered.ok_or("no answer at all".to_owned())?;
-        assert!(answered.at > homing_base::Mono(0));
+        assert!(answered.at > homing_types::Mono(0));
         answered.answer.clone().map_err(|failure| format!("{failure:?}"))
     }
 }

@@ -1,10 +1,10 @@
 //! Tests that accepted messages arrive exactly once and in order despite faults.
 
-use homing_base::{MessageId, NodeId};
 use homing_core::io::{Answer, Command, Draft, MessageCommand, MessageKind, TrustState};
 use homing_core::messages::limits::LIFETIME;
 use homing_sim::link::Loss;
 use homing_sim::{AgentIx, Mesh, MovedState, NatKind};
+use homing_types::{MessageId, NodeId};
 
 use crate::{Expectations, Two, friends, ms, secs};
 

@@ -1,8 +1,8 @@
 //! Tests that a stolen working key is out for good once its owner has replaced it.
 
-use homing_base::{RootKey, Seq};
 use homing_core::io::{Answer, Command, DhtRole, DhtSettings, GossipSettings};
 use homing_sim::{AgentIx, Canary, Mesh, NatKind, RunIx};
+use homing_types::{RootKey, Seq};
 
 use crate::{Expectations, friends, secs};
 

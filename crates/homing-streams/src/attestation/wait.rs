@@ -7,9 +7,9 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
-use homing_base::{Mono, NodeId};
 use homing_control::agent::AgentHandle;
-use homing_system::boxed;
+use homing_os::boxed;
+use homing_types::{Mono, NodeId};
 use parking_lot::{Mutex, MutexGuard};
 
 /// How long after an exchange the answer to a held call may still be on its way.

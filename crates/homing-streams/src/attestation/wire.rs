@@ -4,8 +4,8 @@
 
 use std::io;
 
-use homing_base::attestation::{EvidenceKind, printable};
-use homing_base::{Service, cbor};
+use homing_types::attestation::{EvidenceKind, printable};
+use homing_types::{Service, cbor};
 use minicbor::{Decode, Encode};
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 

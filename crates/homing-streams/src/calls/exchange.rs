@@ -7,11 +7,11 @@ use std::sync::Arc;
 
 use homing_api::Code;
 use homing_api::calls::{CallKind, CallOutcome};
-use homing_base::permit::{Ask, McpAsk};
 use homing_core::replicas::Outcome;
 use homing_mcp::headers::{LAST_EVENT_ID, SESSION_ID};
 use homing_mcp::observe::shared::{Reading, Readings, SharedObserver};
 use homing_mcp::observe::{Framing, Seen};
+use homing_types::permit::{Ask, McpAsk};
 use hyper::header::{AsHeaderName, CONTENT_LENGTH, CONTENT_TYPE, RETRY_AFTER};
 use hyper::{HeaderMap, Method, StatusCode};
 

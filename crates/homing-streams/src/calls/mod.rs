@@ -23,7 +23,7 @@ mod work;
 
 pub(crate) use exchange::Exchange;
 pub use feed::Feed;
-use homing_base::Service;
+use homing_types::Service;
 pub use pending::Pending;
 pub use rates::Denial;
 pub(crate) use rates::Rates;

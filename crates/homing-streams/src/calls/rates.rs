@@ -7,8 +7,8 @@
 use std::collections::HashMap;
 use std::time::Duration;
 
-use homing_base::permit::{Ask, CallRate, Clause, Filter, Permit};
-use homing_base::{Mono, NodeId, Service};
+use homing_types::permit::{Ask, CallRate, Clause, Filter, Permit};
+use homing_types::{Mono, NodeId, Service};
 use parking_lot::Mutex;
 
 use super::source::CallSource;

@@ -7,9 +7,9 @@ use std::time::Duration;
 
 use homing_api::calls::{Call, CallKind, CallOutcome, Direction};
 use homing_api::{Code, Stamp};
-use homing_base::{Mono, Service, Wall};
-use homing_calls::CallLog;
-use homing_system::clock::Clock;
+use homing_call_log::CallLog;
+use homing_os::clock::Clock;
+use homing_types::{Mono, Service, Wall};
 use tracing::{Span, debug};
 
 use super::secrets::path_of;

@@ -11,7 +11,7 @@ use std::time::Duration;
 use homing_api::Code;
 use homing_api::streams::Protocol;
 use homing_core::replicas::Outcome;
-use homing_system::upload::UPLOAD_BYTES_MIN;
+use homing_os::upload::UPLOAD_BYTES_MIN;
 use hyper::header::{HeaderName, HeaderValue};
 use hyper::{HeaderMap, Method, StatusCode};
 

@@ -8,7 +8,7 @@
 
 use data_encoding::HEXLOWER;
 use homing_api::calls::Call;
-use homing_system::random::random_seed;
+use homing_os::random::random_seed;
 
 use super::running::RunningCall;
 
@@ -70,7 +70,7 @@ impl<'h> Parent<'h> {
 mod tests {
     use homing_api::Stamp;
     use homing_api::calls::{CallKind, Direction};
-    use homing_base::Wall;
+    use homing_types::Wall;
 
     use super::*;
 

@@ -8,8 +8,8 @@ use std::hash::{BuildHasher, Hash, RandomState};
 use std::sync::{Arc, Weak};
 use std::time::Duration;
 
-use homing_base::Mono;
-use homing_system::{clock, task};
+use homing_os::{clock, task};
+use homing_types::Mono;
 use parking_lot::Mutex;
 
 use super::running::{Key, RunningCall};

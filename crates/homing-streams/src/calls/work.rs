@@ -4,10 +4,10 @@ use std::sync::{Arc, OnceLock, Weak};
 use std::time::Duration;
 
 use homing_api::calls::Direction;
-use homing_base::{Mono, NodeId};
 use homing_mcp::observe::{Handle, Seen};
 use homing_mcp::work::{Admission, Channel, ChannelId, Ledger, TaskOwner};
-use homing_system::clock;
+use homing_os::clock;
+use homing_types::{Mono, NodeId};
 use parking_lot::Mutex;
 
 use super::running::{Key, RunningCall};

@@ -7,11 +7,11 @@ use std::time::Duration;
 
 use futures_util::future::join_all;
 use homing_api::peers::PeerSummary;
-use homing_base::{NodeId, Now, Service};
 use homing_control::agent::AgentHandle;
 use homing_control::events::summary;
 use homing_core::io::{Obstacle, OutgoingState, PeerRef};
 use homing_core::{Agent, Command};
+use homing_types::{NodeId, Now, Service};
 use tokio::time::sleep;
 
 use super::NAMES_MAX;

@@ -23,13 +23,13 @@ use std::time::Duration;
 
 use homing_api::streams::{Protocol, Reads};
 use homing_api::{ApiError, Code, HomeFlag, handover};
-use homing_base::{NodeId, Service};
 use homing_control::agent::tag_ref;
 use homing_control::problem;
 use homing_http::server::Acceptor;
+use homing_os::{boxed, task};
 use homing_retry::Call;
-use homing_system::{boxed, task};
 use homing_transport::reset::ResetCause;
+use homing_types::{NodeId, Service};
 use tokio::io::AsyncReadExt;
 use tokio::net::UnixStream;
 use tokio::net::unix::OwnedWriteHalf;

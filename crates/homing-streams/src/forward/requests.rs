@@ -5,8 +5,8 @@ use std::time::Duration;
 use futures_util::future::BoxFuture;
 use homing_api::ApiError;
 use homing_api::streams::Reads;
-use homing_base::{NodeId, Service};
 use homing_control::agent::tag_ref;
+use homing_types::{NodeId, Service};
 
 use crate::dialer::Dialer;
 use crate::local::Local;

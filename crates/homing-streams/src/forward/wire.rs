@@ -10,7 +10,7 @@ use std::os::fd::{BorrowedFd, OwnedFd};
 
 use homing_api::peers::PeerSummary;
 use homing_api::{ApiError, handover};
-use homing_system::boxed;
+use homing_os::boxed;
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
 use tokio::io::{AsyncReadExt, AsyncWriteExt};

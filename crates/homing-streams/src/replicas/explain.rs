@@ -1,10 +1,10 @@
 //! Tells the user why no member with a tag has taken a call.
 
 use homing_api::{ApiError, Code, HOMING};
-use homing_base::fleet::TagRef;
-use homing_base::{Name, NodeId, Service};
 use homing_core::io::ReplicaHealth::{Draining, Offline, Ready, TargetDown};
 use homing_core::replicas::Chooser;
+use homing_types::fleet::TagRef;
+use homing_types::{Name, NodeId, Service};
 
 /// Says what was found when no member could be chosen.
 pub(super) fn shortage(tag: &TagRef, service: Option<&Service>, chooser: &Chooser) -> ApiError {

@@ -11,13 +11,13 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use homing_api::{ApiError, Code};
-use homing_base::fleet::TagRef;
-use homing_base::{NodeId, Service};
 use homing_control::problem;
 use homing_core::{Answer, Command};
+use homing_os::{boxed, task};
 use homing_retry::{Call, CallLimit, Recipient, Setback, TAG_WAIT_MAX};
-use homing_system::{boxed, task};
 use homing_transport::reset::ResetCause;
+use homing_types::fleet::TagRef;
+use homing_types::{NodeId, Service};
 use tokio::time::{sleep, timeout};
 use tracing::debug;
 

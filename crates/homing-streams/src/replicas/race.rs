@@ -9,8 +9,8 @@ use futures_util::future::BoxFuture;
 use futures_util::stream::FuturesUnordered;
 use futures_util::{FutureExt, StreamExt};
 use homing_api::ApiError;
-use homing_base::{NodeId, Service};
 use homing_retry::{Attempt, Call, Setback};
+use homing_types::{NodeId, Service};
 use tokio::sync::OwnedSemaphorePermit;
 use tracing::debug;
 

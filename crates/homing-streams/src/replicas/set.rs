@@ -7,12 +7,12 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use homing_api::ApiError;
-use homing_base::fleet::TagRef;
-use homing_base::{InstanceId, Mono, Name, NodeId, Service};
 use homing_core::io::{PeerRef, Replica, ReplicaHealth};
 use homing_core::replicas::{Admission, Chooser, OpenCall, Outcome};
-use homing_system::boxed;
-use homing_system::clock::Clock;
+use homing_os::boxed;
+use homing_os::clock::Clock;
+use homing_types::fleet::TagRef;
+use homing_types::{InstanceId, Mono, Name, NodeId, Service};
 use parking_lot::Mutex;
 use tokio::sync::{Notify, watch};
 

@@ -9,14 +9,14 @@ use std::time::Duration;
 use futures_util::FutureExt;
 use homing_api::Code;
 use homing_api::calls::{CallKind, Direction};
-use homing_base::{NodeId, Service};
 use homing_control::decisions::Question;
 use homing_control::problem;
 use homing_core::io::TrustState;
 use homing_core::message::Refusal;
 use homing_core::{Answer, Command, Failure};
-use homing_system::task;
+use homing_os::task;
 use homing_transport::{IncomingStream, Transport};
+use homing_types::{NodeId, Service};
 use tokio::sync::OwnedSemaphorePermit;
 use tracing::{debug, info};
 

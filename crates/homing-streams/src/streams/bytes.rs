@@ -8,7 +8,7 @@ use std::task::{Context, Poll, ready};
 use std::time::Duration;
 
 use bytes::BytesMut;
-use homing_system::upload::UPLOAD_BYTES_MIN;
+use homing_os::upload::UPLOAD_BYTES_MIN;
 use homing_transport::lanes::Received;
 use homing_transport::reset::ResetCause;
 use iroh::endpoint::{ReadError, WriteError};

@@ -4,8 +4,8 @@
 //! precedence. Unlike such a service, the console is never covered by a wildcard.
 
 use homing_api::streams::Protocol;
-use homing_base::{NodeId, Service};
 use homing_core::message::Refusal;
+use homing_types::{NodeId, Service};
 use tokio::sync::mpsc;
 
 use super::listener::Place;

@@ -6,9 +6,9 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::time::Duration;
 
-use homing_base::{InstanceId, Service};
-use homing_system::{clock, task};
+use homing_os::{clock, task};
 use homing_transport::signs_of_life;
+use homing_types::{InstanceId, Service};
 use tokio::time::{sleep, timeout};
 
 use super::entry::StreamLoad;

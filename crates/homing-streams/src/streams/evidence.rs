@@ -3,10 +3,10 @@
 use std::sync::Arc;
 
 use homing_api::{ApiError, Code};
-use homing_base::{NodeId, Now};
 use homing_core::Agent;
-use homing_system::task;
+use homing_os::task;
 use homing_transport::reset::ResetCause;
+use homing_types::{NodeId, Now};
 
 use super::{Entry, Streams};
 

@@ -5,14 +5,14 @@
 //! at the peer:         the bytes go to the socket ─► the socket's queue empties ─► reset
 //! ```
 //! The stream counts as broken from the start, so it never ends cleanly. The loss of access ends
-//! every one of these waits. Not here: how long they last (`homing_system::linger`).
+//! every one of these waits. Not here: how long they last (`homing_os::linger`).
 
 use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
 
 use futures_util::FutureExt;
 use homing_api::ApiError;
-use homing_system::boxed;
-use homing_system::linger::{DISCARD_BYTES, Linger};
+use homing_os::boxed;
+use homing_os::linger::{DISCARD_BYTES, Linger};
 use homing_transport::queries::receipts::{self, Reader};
 use homing_transport::reset::ResetCause;
 use tokio::io::AsyncReadExt;

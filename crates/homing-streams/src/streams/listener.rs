@@ -7,12 +7,12 @@ use std::sync::Arc;
 
 use homing_api::streams::{Handling, Protocol};
 use homing_api::{ApiError, Code, HOMING};
-use homing_base::Service;
 use homing_core::message::Refusal;
+use homing_os::shares::Shares;
+use homing_os::task;
 use homing_retry::SUCCESSOR_WAIT_MAX;
-use homing_system::shares::Shares;
-use homing_system::task;
 use homing_transport::reset::ResetCause;
+use homing_types::Service;
 use serde::Deserialize;
 use tokio::sync::{Semaphore, mpsc};
 use tracing::debug;

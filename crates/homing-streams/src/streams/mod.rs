@@ -41,17 +41,17 @@ use std::time::Duration;
 use homing_api::ApiError;
 use homing_api::calls::Direction;
 use homing_api::streams::Protocol;
-use homing_base::permit::Backend;
-use homing_base::{InstanceId, Mono, NodeId, Scope, Service};
-use homing_calls::CallLog;
+use homing_call_log::CallLog;
 use homing_control::agent::AgentHandle;
 use homing_control::problem;
-use homing_system::opaque::Opaque;
+use homing_os::opaque::Opaque;
 use homing_transport::lanes::{LaneAccess, Switch};
 use homing_transport::queries::receipts::{Receipts, Registration};
 use homing_transport::reset::ResetCause;
 use homing_transport::windows::WindowAccess;
 use homing_transport::{OpenedStream, spans};
+use homing_types::permit::Backend;
+use homing_types::{InstanceId, Mono, NodeId, Scope, Service};
 use iroh::endpoint::{Connection, RecvStream, SendStream};
 use parking_lot::Mutex;
 use tokio::sync::{Notify, mpsc, watch};
@@ -429,7 +429,7 @@ impl Streams {
 /// Derives the first stream ID from the clock, so that IDs are not reused after a restart unless
 /// over 1,024 streams were opened per millisecond. IDs stay below 2^53 for JSON.
 fn first_id() -> u64 {
-    homing_system::clock::wall().0 << 10
+    homing_os::clock::wall().0 << 10
 }
 
 /// Returns whether `peer` opened this stream for a service outside `scope`.

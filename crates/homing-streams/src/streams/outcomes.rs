@@ -8,8 +8,8 @@ use std::sync::Arc;
 
 use homing_api::ApiError;
 use homing_api::streams::StreamState;
-use homing_base::{InstanceId, NodeId, Service};
 use homing_transport::reset::ResetCause;
+use homing_types::{InstanceId, NodeId, Service};
 
 /// The number of closed streams whose outcome is kept.
 pub const OUTCOMES_MAX: usize = 8_192;

@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use homing_base::NodeId;
+use homing_types::NodeId;
 
 use super::entry::Entry;
 

@@ -8,11 +8,11 @@ use std::time::Duration;
 use homing_api::calls::Direction;
 use homing_api::streams::Protocol;
 use homing_api::{ApiError, Code};
-use homing_base::permit::{Backend, Clause};
-use homing_base::{NodeId, Now, Service};
 use homing_core::Agent;
-use homing_system::{boxed, task};
+use homing_os::{boxed, task};
 use homing_transport::reset::ResetCause;
+use homing_types::permit::{Backend, Clause};
+use homing_types::{NodeId, Now, Service};
 use iroh::endpoint::Connection;
 use tracing::Span;
 

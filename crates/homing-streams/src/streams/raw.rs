@@ -3,9 +3,9 @@
 use std::sync::Arc;
 
 use homing_api::{ApiError, Code};
-use homing_base::permit::Ask;
-use homing_system::{boxed, task};
+use homing_os::{boxed, task};
 use homing_transport::reset::ResetCause;
+use homing_types::permit::Ask;
 use tracing::{debug, warn};
 
 use super::Stream;

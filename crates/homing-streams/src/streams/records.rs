@@ -2,10 +2,10 @@
 
 use homing_api::Code;
 use homing_api::calls::{Call, CallKind, CallOutcome, Direction};
-use homing_base::{NodeId, Now, Service};
 use homing_core::Agent;
 use homing_core::io::{MessageEvent, Verdict};
-use homing_system::boxed;
+use homing_os::boxed;
+use homing_types::{NodeId, Now, Service};
 
 use super::{Stream, Streams};
 use crate::calls::{Party, RunningCall, is_recorded};

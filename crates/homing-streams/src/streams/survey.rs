@@ -7,10 +7,10 @@ use std::time::Duration;
 use homing_api::calls::Direction;
 use homing_api::drain::Work;
 use homing_api::streams::Protocol;
-use homing_base::{NodeId, Service};
 use homing_mcp::observe::Seen;
 use homing_mcp::work::{Item, Weight};
-use homing_system::clock;
+use homing_os::clock;
+use homing_types::{NodeId, Service};
 
 use super::entry::{Entry, StreamLoad};
 use super::{Streams, Tables};

@@ -2,10 +2,10 @@
 
 use homing_api::calls::{Call, CallKind, CallOutcome};
 use homing_api::peers::PeerSummary;
-use homing_base::Address;
-use homing_base::permit::Permit;
-use homing_calls::Observer;
-use homing_system::clock::Clock;
+use homing_call_log::Observer;
+use homing_os::clock::Clock;
+use homing_types::Address;
+use homing_types::permit::Permit;
 
 use super::*;
 use crate::calls::Party;

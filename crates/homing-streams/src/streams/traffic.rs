@@ -5,11 +5,11 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use futures_util::FutureExt;
-use homing_base::NodeId;
 use homing_core::Command;
 use homing_core::io::FleetCommand;
-use homing_system::{boxed, clock};
+use homing_os::{boxed, clock};
 use homing_transport::Transport;
+use homing_types::NodeId;
 use tokio::time::sleep;
 
 use super::Streams;

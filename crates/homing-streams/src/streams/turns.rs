@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 use std::sync::{Arc, Weak};
 
-use homing_base::{NodeId, Service};
+use homing_types::{NodeId, Service};
 use tokio::sync::Semaphore;
 
 /// The places in one queue that a peer may hold or wait for before its streams are accepted. Its

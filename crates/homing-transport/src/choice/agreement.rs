@@ -7,7 +7,7 @@
 use std::net::SocketAddr;
 use std::time::Duration;
 
-use homing_base::Mono;
+use homing_types::Mono;
 
 /// The time that an end needs to follow, with four round trips on top.
 const TURN_MIN: Duration = Duration::from_millis(500);

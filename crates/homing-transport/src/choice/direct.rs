@@ -11,9 +11,9 @@
 use std::net::SocketAddr;
 use std::time::Duration;
 
-use homing_base::Mono;
-use homing_base::backoff::Backoff;
 use homing_congestion::Traffic;
+use homing_types::Mono;
+use homing_types::backoff::Backoff;
 
 use super::PathFault;
 use super::gauge::Gauge;

@@ -2,8 +2,8 @@
 
 use std::time::Duration;
 
-use homing_base::Mono;
 use homing_congestion::Traffic;
+use homing_types::Mono;
 
 use super::PathFault;
 

@@ -6,8 +6,8 @@
 
 use std::time::Duration;
 
-use homing_base::Mono;
-use homing_base::backoff::Backoff;
+use homing_types::Mono;
+use homing_types::backoff::Backoff;
 
 /// The padding of a question, which makes it as much work for the hosts as a full packet.
 pub(crate) const PADDING_BYTES: usize = 1_200;

@@ -10,9 +10,9 @@
 
 use std::time::Duration;
 
-use homing_base::Mono;
-use homing_base::backoff::Backoff;
 use homing_congestion::Traffic;
+use homing_types::Mono;
+use homing_types::backoff::Backoff;
 
 use super::gauge::{Gauge, SAMPLE_PERIOD};
 use crate::health::LaneFault;

@@ -6,8 +6,8 @@
 
 use std::time::Duration;
 
-use homing_base::Mono;
-use homing_base::backoff::Backoff;
+use homing_types::Mono;
+use homing_types::backoff::Backoff;
 
 /// The least gain that is worth a move. It must also be a fifth of the round trip.
 const GAIN_MIN: Duration = Duration::from_millis(15);

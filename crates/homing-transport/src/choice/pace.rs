@@ -6,8 +6,8 @@
 
 use std::time::Duration;
 
-use homing_base::Mono;
 use homing_core::limits::PACE_MAX;
+use homing_types::Mono;
 
 use super::CROWD_MEMORY;
 

@@ -7,9 +7,9 @@
 
 use std::time::Duration;
 
-use homing_base::backoff::Backoff;
 use homing_core::fleets::limits::RETURN_SPREAD_MAX;
 use homing_core::fleets::return_spread;
+use homing_types::backoff::Backoff;
 
 use crate::limits::{PROBE_AGAIN, PROBE_DENIED, PROBE_PERIOD, PROBE_PERIOD_IDLE};
 

@@ -9,8 +9,8 @@ mod tests;
 
 use std::time::Duration;
 
-use homing_base::Mono;
-use homing_base::backoff::Backoff;
+use homing_types::Mono;
+use homing_types::backoff::Backoff;
 
 use crate::limits::{PROBE_TIMEOUT, UPLINK_CONNECT_TIMEOUT};
 

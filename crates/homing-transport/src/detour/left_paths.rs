@@ -7,8 +7,8 @@ use std::collections::HashMap;
 use std::sync::Arc;
 use std::time::Duration;
 
-use homing_base::Mono;
 use homing_congestion::Meter;
+use homing_types::Mono;
 use iroh::EndpointId;
 use iroh::endpoint::{Connection, PathId};
 use tokio::time::sleep;

@@ -24,8 +24,8 @@ pub(crate) mod wire;
 use std::net::SocketAddr;
 use std::sync::Arc;
 
-use homing_base::Mono;
-use homing_system::clock;
+use homing_os::clock;
+use homing_types::Mono;
 use iroh::EndpointId;
 use iroh::endpoint::Connection;
 

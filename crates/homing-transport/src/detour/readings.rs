@@ -2,8 +2,8 @@
 
 use std::time::Duration;
 
-use homing_base::InstanceId;
 use homing_congestion::Meter;
+use homing_types::InstanceId;
 use iroh::TransportAddr;
 use iroh::endpoint::{Connection, Path};
 

@@ -10,7 +10,7 @@ use std::time::{Duration, Instant};
 
 use futures_util::StreamExt;
 use homing_congestion::Meter;
-use homing_system::{clock, task};
+use homing_os::{clock, task};
 use iroh::endpoint::{Connection, Path, PathEvent, PathEventStream, WeakConnectionHandle};
 use tokio::time::sleep;
 

@@ -5,8 +5,8 @@ use std::future::pending;
 use std::sync::Arc;
 use std::time::Duration;
 
-use homing_base::InstanceId;
-use homing_system::clock;
+use homing_os::clock;
+use homing_types::InstanceId;
 use iroh::EndpointId;
 use iroh::endpoint::Connection;
 use parking_lot::Mutex;

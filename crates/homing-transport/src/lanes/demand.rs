@@ -1,6 +1,6 @@
 //! Decides when a stream on QUIC is busy enough to ask for a lane. It does no I/O.
 
-use homing_base::Mono;
+use homing_types::Mono;
 
 use super::limits::{BUSY_BYTES, BUSY_OPERATIONS, BUSY_OPERATIONS_TIME};
 

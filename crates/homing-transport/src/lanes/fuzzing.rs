@@ -3,7 +3,7 @@
 //! The functions are `#[inline]`, so that only a program that calls them generates their code.
 
 use bytes::BytesMut;
-use homing_base::cbor;
+use homing_types::cbor;
 
 use super::flow::{Flow, Turn};
 use super::limits::STALL;

@@ -34,10 +34,10 @@ use std::time::Duration;
 
 use futures_util::FutureExt;
 use futures_util::future::{self, BoxFuture};
-use homing_base::cbor;
-use homing_base::limits::DIRECT_ADDRESSES_MAX;
 use homing_congestion::shortest_round_trip;
-use homing_system::{clock, task};
+use homing_os::{clock, task};
+use homing_types::cbor;
+use homing_types::limits::DIRECT_ADDRESSES_MAX;
 use iroh::endpoint::{Connection, ConnectionError, RecvStream, SendStream, StoppedError, VarInt};
 use parking_lot::Mutex;
 use tokio::time::sleep;

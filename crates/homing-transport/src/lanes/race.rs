@@ -4,7 +4,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
-use homing_system::clock;
+use homing_os::clock;
 use iroh::endpoint::{Connection, SendStream, VarInt};
 use tokio::time::timeout;
 use tracing::debug;

@@ -10,7 +10,7 @@ use std::sync::{Arc, Weak};
 
 use futures_util::FutureExt;
 use futures_util::future::select_ok;
-use homing_system::task::SpawnBoxed;
+use homing_os::task::SpawnBoxed;
 use parking_lot::Mutex;
 use sha2::{Digest, Sha256};
 use tokio::io::{AsyncReadExt, AsyncWriteExt};

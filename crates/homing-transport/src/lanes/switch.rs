@@ -12,7 +12,7 @@ use std::sync::{Arc, OnceLock};
 use std::task::{Context, Poll, Waker, ready};
 
 use bytes::{Buf, BufMut, BytesMut};
-use homing_system::clock;
+use homing_os::clock;
 use iroh::endpoint::{ReadError, SendStream, WriteError};
 use parking_lot::Mutex;
 use tokio::io::AsyncReadExt;

@@ -4,9 +4,9 @@ use std::collections::BTreeMap;
 use std::sync::atomic::AtomicU64;
 use std::sync::{Arc, Weak};
 
-use homing_base::InstanceId;
-use homing_system::clock;
-use homing_system::shares::Shares;
+use homing_os::clock;
+use homing_os::shares::Shares;
+use homing_types::InstanceId;
 use parking_lot::{MappedMutexGuard, Mutex, MutexGuard};
 use tokio::sync::Semaphore;
 

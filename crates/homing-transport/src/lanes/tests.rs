@@ -5,7 +5,7 @@ use std::collections::VecDeque;
 use bao_tree::blake3;
 use bytes::BytesMut;
 use data_encoding::HEXLOWER;
-use homing_base::cbor;
+use homing_types::cbor;
 
 use super::flow::{Flow, Turn};
 use super::fuzzing::feed_frame;

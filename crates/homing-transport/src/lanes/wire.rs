@@ -2,9 +2,9 @@
 
 use std::net::SocketAddr;
 
-use homing_base::cbor;
-use homing_base::limits::DIRECT_ADDRESSES_MAX;
-use homing_base::record::{decode_direct, encode_direct};
+use homing_types::cbor;
+use homing_types::limits::DIRECT_ADDRESSES_MAX;
+use homing_types::record::{decode_direct, encode_direct};
 use minicbor::{Decode, Encode};
 
 use super::records::SEALED_BYTES_MAX;

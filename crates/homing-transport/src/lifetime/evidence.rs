@@ -4,7 +4,7 @@ use std::collections::HashMap;
 use std::io;
 use std::net::{SocketAddr, UdpSocket};
 
-use homing_base::{Mono, NodeId};
+use homing_types::{Mono, NodeId};
 use iroh::EndpointId;
 use parking_lot::Mutex;
 

@@ -12,9 +12,9 @@ mod verdict;
 use std::net::SocketAddr;
 use std::sync::{Arc, Weak};
 
-use homing_base::InstanceId;
 use homing_congestion::Meter;
-use homing_system::{clock, task};
+use homing_os::{clock, task};
+use homing_types::InstanceId;
 use iroh::endpoint::Connection;
 use tokio::sync::Notify;
 use tokio::time::{sleep, timeout};

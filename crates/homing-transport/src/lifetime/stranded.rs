@@ -10,8 +10,8 @@ use std::future::pending;
 use std::net::SocketAddr;
 use std::time::Duration;
 
-use homing_base::InstanceId;
-use homing_system::clock;
+use homing_os::clock;
+use homing_types::InstanceId;
 use iroh::endpoint::{Connection, Path};
 use tokio::time::sleep;
 

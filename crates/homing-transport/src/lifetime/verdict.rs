@@ -2,8 +2,8 @@
 
 use std::time::Duration;
 
-use homing_base::Mono;
 use homing_core::limits::{SILENCE_GRACE, SILENCE_HELD, SILENCE_PROBE};
+use homing_types::Mono;
 
 use crate::limits::{
     DEPARTURE_GAP_MAX, PAUSE_MIN, STREAM_CHECK_PERIOD, STREAM_EXIT_GRACE, STREAM_LINGER,

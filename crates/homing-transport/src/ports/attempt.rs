@@ -8,7 +8,7 @@ use std::time::Duration;
 use homing_core::ports::limits::{
     OPENINGS_MAX, PORT_MIN, PROBE_MAX, PROBES_MAX, PROBES_PER_SECOND, SOCKETS, SOCKETS_MIN,
 };
-use homing_system::task::SpawnBoxed;
+use homing_os::task::SpawnBoxed;
 use iroh_relay::quic::{QUIC_ADDR_DISC_CLOSE_CODE, QUIC_ADDR_DISC_CLOSE_REASON, QuicClient};
 use sha2::{Digest, Sha256};
 use tokio::net::UdpSocket;

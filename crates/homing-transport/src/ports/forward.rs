@@ -11,7 +11,7 @@
 use std::io;
 use std::net::{Ipv4Addr, SocketAddr, SocketAddrV4};
 
-use homing_system::random::random_seed;
+use homing_os::random::random_seed;
 use noq::udp::RecvMeta;
 use tokio::net::UdpSocket;
 use tokio::time::timeout;

@@ -19,9 +19,9 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::net::{SocketAddr, SocketAddrV4};
 use std::sync::Arc;
 
-use homing_base::InstanceId;
 use homing_core::io::{Input, PortEvent, PortRequest};
-use homing_system::random::random_seed;
+use homing_os::random::random_seed;
+use homing_types::InstanceId;
 use iroh::Watcher;
 use parking_lot::{Mutex, MutexGuard};
 use tokio::net::UdpSocket;

@@ -4,8 +4,8 @@
 
 use std::time::Duration;
 
-use homing_base::Mono;
-use homing_system::clock;
+use homing_os::clock;
+use homing_types::Mono;
 use iroh::endpoint::{Connection, Path, PathId, RecvStream};
 use tokio::time::{sleep, timeout};
 use tracing::debug;

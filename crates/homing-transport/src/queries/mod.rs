@@ -17,7 +17,7 @@ pub(crate) mod wire;
 
 use std::sync::{Arc, Weak};
 
-use homing_system::task;
+use homing_os::task;
 use iroh::endpoint::{Connection, RecvStream, SendStream};
 use tokio::time::timeout;
 

@@ -7,7 +7,7 @@ use std::sync::Weak;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
-use homing_system::{boxed, clock, linger};
+use homing_os::{boxed, clock, linger};
 use iroh::endpoint::{Connection, SendStream};
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::time::{sleep, timeout};

@@ -1,6 +1,6 @@
 //! The format of a query (`spec/06-stream.md`).
 
-use homing_base::cbor;
+use homing_types::cbor;
 use iroh::endpoint::{Connection, RecvStream, SendStream};
 use minicbor::{Decode, Encode};
 

@@ -5,8 +5,8 @@
 
 use std::io;
 
-use homing_base::attestation::printable;
 use homing_http::UnknownAuthority;
+use homing_types::attestation::printable;
 use hyper::{HeaderMap, StatusCode, Uri, header};
 
 /// The name in the certificate that a Homing relay makes for itself.

@@ -1,7 +1,7 @@
 //! Chooses the relays to stay connected to.
 
-use homing_base::RelayRef;
 use homing_core::fleets::limits::FLEET_RELAYS_USED;
+use homing_types::RelayRef;
 
 /// Returns all configured relays, and each fleet's first [`FLEET_RELAYS_USED`] that are not down.
 ///

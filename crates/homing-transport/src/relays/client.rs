@@ -238,7 +238,7 @@ mod tests {
     use std::sync::Arc;
 
     use data_encoding::HEXLOWER;
-    use homing_base::RelayRef;
+    use homing_types::RelayRef;
     use tokio::io::{AsyncReadExt, AsyncWriteExt};
     use tokio::net::TcpListener;
     use tokio_websockets::ServerBuilder;

@@ -10,7 +10,7 @@ use std::time::Duration;
 
 use futures_util::stream::{SplitSink, SplitStream};
 use futures_util::{SinkExt, StreamExt};
-use homing_system::clock;
+use homing_os::clock;
 use iroh_relay::KeyCache;
 use iroh_relay::protos::relay::{ClientToRelayMsg, RelayToClientMsg, Status};
 use tokio::sync::{Notify, mpsc, watch};

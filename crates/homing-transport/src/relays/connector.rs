@@ -7,9 +7,9 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use futures_util::future::{BoxFuture, join};
-use homing_base::Mono;
 use homing_http::dial::Dial;
-use homing_system::clock;
+use homing_os::clock;
+use homing_types::Mono;
 use parking_lot::Mutex;
 use tokio::time::{sleep, timeout};
 

@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use homing_core::io::DialError;
-use homing_system::clock;
+use homing_os::clock;
 use hyper::StatusCode;
 use tokio::time::{sleep, timeout};
 

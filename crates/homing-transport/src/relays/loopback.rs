@@ -14,7 +14,7 @@ use data_encoding::{BASE64, HEXLOWER};
 use futures_util::future::BoxFuture;
 use futures_util::{SinkExt, StreamExt};
 use homing_core::io::Door;
-use homing_system::task::SpawnBoxed;
+use homing_os::task::SpawnBoxed;
 use hyper::header::{HeaderValue, SEC_WEBSOCKET_PROTOCOL};
 use iroh::{RelayUrl, SecretKey};
 use iroh_relay::KeyCache;

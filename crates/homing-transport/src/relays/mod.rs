@@ -33,9 +33,9 @@ use std::sync::atomic::{AtomicU32, Ordering};
 use std::time::Duration;
 
 use bytes::Bytes;
-use homing_base::{Mono, RelayRef};
 use homing_core::io::Door;
-use homing_system::random::random_seed;
+use homing_os::random::random_seed;
+use homing_types::{Mono, RelayRef};
 use iroh::EndpointId;
 use iroh_relay::protos::relay::Datagrams;
 use parking_lot::Mutex;

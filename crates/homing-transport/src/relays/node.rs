@@ -5,9 +5,9 @@
 
 use std::sync::Arc;
 
-use homing_base::{Now, RelayRef};
 use homing_core::io::{DialError, Door};
-use homing_system::clock;
+use homing_os::clock;
+use homing_types::{Now, RelayRef};
 use iroh::EndpointId;
 
 use super::Relays;

@@ -8,7 +8,7 @@ use std::time::Duration;
 
 use futures_util::StreamExt;
 use futures_util::stream::FuturesUnordered;
-use homing_base::InstanceId;
+use homing_types::InstanceId;
 use iroh::endpoint::Connection;
 use tokio::time::sleep;
 

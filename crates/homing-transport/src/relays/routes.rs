@@ -8,7 +8,7 @@
 use std::collections::HashMap;
 use std::sync::Arc;
 
-use homing_base::{Mono, RelayRef};
+use homing_types::{Mono, RelayRef};
 use iroh::EndpointId;
 use tracing::debug;
 

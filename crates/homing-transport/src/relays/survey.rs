@@ -3,7 +3,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use homing_base::Mono;
+use homing_types::Mono;
 
 use super::uplink::Uplink;
 use crate::choice::nearer::{Comparison, is_much_shorter};

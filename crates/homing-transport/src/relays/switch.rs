@@ -2,10 +2,10 @@
 
 use std::sync::{Arc, OnceLock};
 
-use homing_base::{Mono, RelayRef};
 use homing_core::io::Door;
 use homing_core::limits::LAG_MIN;
-use homing_system::clock;
+use homing_os::clock;
+use homing_types::{Mono, RelayRef};
 use iroh::EndpointId;
 use iroh_relay::protos::relay::{ClientToRelayMsg, Datagrams, RelayToClientMsg};
 use parking_lot::Mutex;

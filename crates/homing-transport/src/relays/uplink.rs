@@ -4,7 +4,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
-use homing_base::{Mono, RelayRef};
+use homing_types::{Mono, RelayRef};
 use iroh_relay::protos::relay::{ClientToRelayMsg, RelayToClientMsg};
 use parking_lot::{MappedMutexGuard, Mutex, MutexGuard};
 use tokio::sync::{Notify, mpsc};

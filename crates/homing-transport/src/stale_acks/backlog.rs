@@ -5,7 +5,7 @@
 
 use std::time::Duration;
 
-use homing_base::Mono;
+use homing_types::Mono;
 use parking_lot::Mutex;
 
 use crate::pauses::{PRECISION, Pauses};

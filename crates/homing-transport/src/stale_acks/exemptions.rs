@@ -7,7 +7,7 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-use homing_base::Mono;
+use homing_types::Mono;
 use iroh::endpoint::PathId;
 use parking_lot::Mutex;
 

@@ -4,7 +4,7 @@ use std::sync::{Arc, LazyLock};
 
 use homing_congestion::last_packets;
 use homing_http::long_tokens;
-use homing_system::clock;
+use homing_os::clock;
 use rustls::Error;
 use rustls::crypto::CryptoProvider;
 use rustls::crypto::cipher::{AeadKey, Iv};
@@ -142,7 +142,7 @@ impl PacketKey for WrappedKey {
 
 #[cfg(test)]
 mod tests {
-    use homing_base::Mono;
+    use homing_types::Mono;
     use rustls::crypto::ring;
 
     use super::*;

@@ -5,7 +5,7 @@ use std::sync::Arc;
 use std::task::{Context, Poll, Waker};
 
 use homing_congestion::shortest_round_trip;
-use homing_system::{clock, task};
+use homing_os::{clock, task};
 use iroh::endpoint::{Connection, ReadError, SendStream, WriteError};
 use parking_lot::Mutex;
 use tokio::sync::Notify;

@@ -5,8 +5,8 @@ use std::sync::{Arc, Weak};
 
 use futures_util::FutureExt;
 use futures_util::future::try_join_all;
-use homing_base::cbor;
-use homing_system::clock;
+use homing_os::clock;
+use homing_types::cbor;
 use iroh::endpoint::{Connection, RecvStream, SendStream};
 use minicbor::{Decode, Encode};
 use tokio::io::AsyncReadExt;

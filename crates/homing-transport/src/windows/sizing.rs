@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use homing_base::Mono;
+use homing_types::Mono;
 
 use super::budget::Share;
 use super::limits::{

@@ -1,6 +1,6 @@
 use std::time::Duration;
 
-use homing_base::{Mono, cbor};
+use homing_types::{Mono, cbor};
 
 use super::budget::{Budget, Purpose};
 use super::control::Header;

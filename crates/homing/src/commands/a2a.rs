@@ -3,14 +3,14 @@
 //! ```text
 //! a2a expose URL   card of URL ──► this agent's published card    its origin ──► service "a2a"
 //! ```
-//! The client is [`homing_tools::a2a`]. Cards are created and signed in [`super::card`].
+//! The client is [`homing_mcp_client::a2a`]. Cards are created and signed in [`super::card`].
 
 mod call;
 mod expose;
 mod transcript;
 
 use clap::Subcommand;
-use homing_tools::a2a::SERVICE;
+use homing_mcp_client::a2a::SERVICE;
 
 use super::Outcome;
 use crate::session::Session;

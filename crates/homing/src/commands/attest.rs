@@ -13,10 +13,10 @@ use std::path::PathBuf;
 use clap::{Args, Subcommand};
 use homing_api::attestation::{AttestPeerRequest, PublishEvidenceRequest, VerdictState};
 use homing_api::{ApiError, Code, HOMING};
+use homing_audit::attestation::measure_machine;
 use homing_home::config::AttestSettings;
 use homing_home::flags::RequireArgs;
-use homing_proof::attestation::measure_machine;
-use homing_system::clock;
+use homing_os::clock;
 use serde_json::json;
 
 use super::card::save;

@@ -18,10 +18,10 @@ use clap::builder::NonEmptyStringValueParser;
 use clap::{Args, Subcommand};
 use homing_api::hint::shell_path;
 use homing_api::{ApiError, Code, HOMING, Stamp};
-use homing_audit::{Reader, ReviewError, Source, export, review};
+use homing_audit::anchoring::add_anchors;
+use homing_audit::audit::error::{broken, io_code, read_error};
+use homing_audit_log::{Reader, ReviewError, Source, export, review};
 use homing_core::audit::Fact;
-use homing_proof::anchoring::add_anchors;
-use homing_proof::audit::error::{broken, io_code, read_error};
 
 use super::{OK, Outcome};
 use crate::output::{self, Format};

@@ -10,7 +10,7 @@ use clap::{Args, Subcommand};
 use homing_api::calls::{Call, CallList, CallOutcome, CallQuery, Direction, one_row_each};
 use homing_api::hint::shell_path;
 use homing_api::{ApiError, Code, HOMING, Stamp};
-use homing_calls::query::Filter;
+use homing_call_log::query::Filter;
 use serde_json::json;
 
 use super::own_service::is_own;

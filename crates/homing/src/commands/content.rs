@@ -6,8 +6,8 @@ use clap::Subcommand;
 use homing_api::documents::{AddContentRequest, AddedContent};
 use homing_api::references::{Reference, ReferenceState};
 use homing_api::{ApiError, Code, HOMING};
-use homing_base::ContentId;
-use homing_transfer::content::keepers::content_in;
+use homing_content::content::keepers::content_in;
+use homing_types::ContentId;
 
 use super::sidecar::SharedPath;
 use super::{OK, Outcome, prompt};

@@ -8,13 +8,13 @@ use std::io::Write;
 use clap::Args;
 use homing_api::agent::Info;
 use homing_api::{ApiError, Client, Code};
-use homing_base::fleet::FleetId;
 use homing_home::config::{ConfigError, Origin, Settings, outbound};
 use homing_home::home::HomeError;
 use homing_home::identity_file;
 use homing_node::{Node, daemon};
-use homing_system::logs::{self, LogTarget};
-use homing_system::systemd;
+use homing_os::logs::{self, LogTarget};
+use homing_os::systemd;
+use homing_types::fleet::FleetId;
 
 use super::expose_flags::ExposeFlags;
 use super::last_start::{self, LastStart};
@@ -90,7 +90,7 @@ pub(crate) async fn run(session: &Session, args: &RunArgs) -> Outcome {
         {
             notes.push(format!(
                 "warning: the flags were not saved: {}",
-                homing_base::with_causes(&error)
+                homing_types::with_causes(&error)
             ));
         }
         notify_parent(&Ready { ready: true, notes });
@@ -216,6 +216,6 @@ pub(crate) async fn serve(
         return Ok(lifecycle::exit_status(cause));
     }
     systemd::notify("RELOADING=1", "restarting");
-    homing_transfer::content::folder::finish_updates();
+    homing_content::content::folder::finish_updates();
     Err(launch::cannot_run(last_start::restart_in_place(&program?, &session.home)))
 }

@@ -13,12 +13,12 @@ use homing_api::agent::Done;
 use homing_api::hint::shell_path;
 use homing_api::references::ResolveReference;
 use homing_api::{ApiError, Code, HOMING, Schema};
-use homing_base::ipns::{IpnsContent, validity_text};
-use homing_base::limits::REFERENCE_LIFETIME_MAX;
-use homing_base::reference::{SignedBinding, content_path};
-use homing_base::{IdentityKey, IpnsName, NodeId, Now, Reference, ReferenceName};
 use homing_core::references::limits::LIFETIME_LASTING;
-use homing_system::{clock, text_file};
+use homing_os::{clock, text_file};
+use homing_types::ipns::{IpnsContent, validity_text};
+use homing_types::limits::REFERENCE_LIFETIME_MAX;
+use homing_types::reference::{SignedBinding, content_path};
+use homing_types::{IdentityKey, IpnsName, NodeId, Now, Reference, ReferenceName};
 use serde::{Deserialize, Serialize};
 use zeroize::Zeroizing;
 
@@ -171,7 +171,7 @@ async fn next_sequence(session: &Session, what: &str, value: &str) -> Result<u64
 }
 
 fn parse(name: &str) -> Result<ReferenceName, ApiError> {
-    name.trim().parse().map_err(|e: homing_base::reference::ReferenceNameError| {
+    name.trim().parse().map_err(|e: homing_types::reference::ReferenceNameError| {
         ApiError::new(Code::Usage, "invalid reference name").why(e.to_string())
     })
 }

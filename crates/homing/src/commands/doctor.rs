@@ -6,13 +6,13 @@ use std::time::Duration;
 use homing_api::Code;
 use homing_api::network::{Check, Doctor, Outcome as Verdict};
 use homing_api::{ApiError, HOMING, Schema};
-use homing_base::Now;
 use homing_home::config::outbound;
 use homing_home::home::Home;
 use homing_home::store::{self, Store};
 use homing_home::{health, identity_file};
-use homing_system::clock;
-use homing_system::disk::Disk;
+use homing_os::clock;
+use homing_os::disk::Disk;
+use homing_types::Now;
 use tokio::time::timeout;
 
 use super::{OK, Outcome, config, info};

@@ -53,7 +53,7 @@ pub(crate) struct DrainArgs {
 }
 
 fn parse_grace(text: &str) -> Result<Duration, String> {
-    let grace = homing_base::time::parse_duration(text).map_err(|error| error.to_string())?;
+    let grace = homing_types::time::parse_duration(text).map_err(|error| error.to_string())?;
     (grace <= GRACE_MAX).then_some(grace).ok_or_else(|| "must be at most 10m".to_owned())
 }
 

@@ -9,7 +9,7 @@ use homing_api::exposures::{HeaderFileView, Mode, NOT_HTTP_PORTS, Target, Unexpo
 use homing_api::shown;
 use homing_api::streams::Protocol;
 use homing_api::{ApiError, Code, HOMING, Schema};
-use homing_base::Service;
+use homing_types::Service;
 use serde::Serialize;
 
 use super::attest::view::{self, WithAttestation};

@@ -8,9 +8,9 @@ use std::fs::File;
 use homing_api::documents::{ExposeRequest, ServiceSource};
 use homing_api::exposures::UnexposeRequest;
 use homing_api::{ApiError, Code};
+use homing_expose::exposure::{StagedServices, check_services};
 use homing_home::config::Layers;
 use homing_home::config::declaration::{Declaration, EXPOSE};
-use homing_proxy::exposure::{StagedServices, check_services};
 
 use super::exposing::{self, warn_if_declared};
 use super::service::lifecycle;

@@ -8,8 +8,8 @@ use homing_api::client::EventStream;
 use homing_api::documents::{ExposeRequest, Exposed, ServiceTrial, ServiceView, Services};
 use homing_api::exposures::{HeaderFileView, Mode, Target};
 use homing_api::{ApiError, Client, Code, HOMING};
-use homing_base::{Service, ServiceProtocol};
 use homing_home::flags::ServiceArgs;
+use homing_types::{Service, ServiceProtocol};
 use serde::Serialize;
 
 use super::attest::view;

@@ -9,9 +9,9 @@ use clap::{Args, ValueEnum};
 use homing_api::content::FetchProgress;
 use homing_api::documents::{FetchRequest, Fetched};
 use homing_api::{ApiError, Code, words};
-use homing_base::ContentId;
-use homing_transfer::content::Shelves;
-use homing_transfer::content::folder::{Destination, Overwrite, finish_updates};
+use homing_content::content::Shelves;
+use homing_content::content::folder::{Destination, Overwrite, finish_updates};
+use homing_types::ContentId;
 
 use super::Outcome;
 use super::progress::{Progress, cancelled};

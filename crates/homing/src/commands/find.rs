@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use clap::Args;
 use homing_api::documents::{FindRequest, Found, FoundAgent};
-use homing_base::Service;
+use homing_types::Service;
 
 use super::{OK, Outcome};
 use crate::output;

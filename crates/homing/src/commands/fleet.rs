@@ -24,7 +24,7 @@ use std::path::Path;
 
 use homing_api::{ApiError, Client, Code};
 use homing_fleet::{Admin, Daemon, Keyring, expect_fleet, startup};
-use homing_system::text_file;
+use homing_os::text_file;
 
 pub(crate) use args::FleetArgs;
 use args::FleetCommand;

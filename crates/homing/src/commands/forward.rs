@@ -12,8 +12,8 @@ use std::time::Duration;
 
 use clap::Args;
 use homing_api::{ApiError, Code};
-use homing_base::Service;
 use homing_node::daemon::raise_open_files;
+use homing_types::Service;
 use serde::Serialize;
 
 use self::connections::Forwarder;

@@ -6,7 +6,7 @@ use std::path::Path;
 use homing_api::exposures::{HeaderFileView, Spender};
 use homing_api::hint::shell_path;
 use homing_api::{ApiError, Code, HOMING};
-use homing_system::text_file;
+use homing_os::text_file;
 
 use crate::session::Session;
 

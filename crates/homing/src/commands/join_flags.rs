@@ -11,12 +11,12 @@ use clap::Args;
 use homing_api::documents::{JoinFleet, JoinedFleet, parse_offer};
 use homing_api::fleets::{Fleet, Membership};
 use homing_api::{ApiError, Code, HOMING};
-use homing_base::Service;
-use homing_base::fleet::{Notice, Token};
 use homing_control::problem::silence::Addresses;
 use homing_fleet::oidc::Application;
 use homing_fleet::startup::{self, Credential};
 use homing_fleet::{token_files, update};
+use homing_types::Service;
+use homing_types::fleet::{Notice, Token};
 
 use super::fleet::offer;
 use crate::output;

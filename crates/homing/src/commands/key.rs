@@ -24,13 +24,13 @@ use clap::Subcommand;
 use homing_api::hint::shell_path;
 use homing_api::keys::KeyCertificate;
 use homing_api::{ApiError, Client, Code, HOMING};
-use homing_base::{Address, IdentityKey, NodeId, Now, PublicKey};
 use homing_core::io::Stored;
 use homing_home::backup::Backup;
 use homing_home::home::Home;
 use homing_home::identity_file::{self, IdentityFileError};
 use homing_home::store::{self, Store};
-use homing_system::{clock, text_file};
+use homing_os::{clock, text_file};
+use homing_types::{Address, IdentityKey, NodeId, Now, PublicKey};
 use serde::Serialize;
 use zeroize::Zeroizing;
 

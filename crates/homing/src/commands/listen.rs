@@ -11,12 +11,12 @@ use clap::builder::NonEmptyStringValueParser;
 use homing_api::documents::IncomingStream;
 use homing_api::streams::{ListenRequest, Protocol};
 use homing_api::{ApiError, Client, Code};
-use homing_base::Service;
 use homing_core::session::Reason;
 use homing_home::outgoing::at_socket;
 use homing_node::daemon::raise_open_files;
-use homing_system::shares::Shares;
+use homing_os::shares::Shares;
 use homing_transport::reset::ResetCause;
+use homing_types::Service;
 use serde::Serialize;
 use tokio::sync::{Semaphore, mpsc};
 

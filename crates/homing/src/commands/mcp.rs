@@ -35,8 +35,8 @@ use std::str::FromStr;
 
 use clap::Subcommand;
 use homing_api::{ApiError, Code};
-use homing_base::Service;
-use homing_tools::names::{self, SERVICE};
+use homing_mcp_client::names::{self, SERVICE};
+use homing_types::Service;
 
 use super::Outcome;
 use crate::session::Session;

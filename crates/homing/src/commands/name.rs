@@ -2,7 +2,7 @@
 
 use clap::Subcommand;
 use homing_api::peers::{AliasKind, AliasRequest, Aliases};
-use homing_base::Name;
+use homing_types::Name;
 
 use super::{OK, Outcome};
 use crate::render::Table;

@@ -3,7 +3,7 @@
 use std::str::FromStr;
 
 use homing_api::{ApiError, Code, HOMING};
-use homing_base::Service;
+use homing_types::Service;
 
 use crate::session::Session;
 

@@ -8,8 +8,8 @@ use std::time::Duration;
 use clap::Args;
 use homing_api::peers::{Path, PathKind, PeerSummary, Pong};
 use homing_api::{ApiError, Code, HOMING};
-use homing_base::time::parse_duration;
-use homing_system::spelling::is_tag;
+use homing_os::spelling::is_tag;
+use homing_types::time::parse_duration;
 use serde::Serialize;
 use tokio::time::Instant;
 

@@ -4,11 +4,11 @@ use std::net::SocketAddr;
 
 use homing_api::ApiError;
 use homing_api::agent::Info;
-use homing_base::fleet::Token;
 use homing_home::config::{ConfigError, Layers};
 use homing_home::home::Home;
 use homing_http::Variables;
 use homing_node::preflight::{self, Predecessor, Start};
+use homing_types::fleet::Token;
 
 use super::{config, process};
 use crate::session::{Session, api_error};

@@ -2,8 +2,8 @@
 
 use homing_api::Client;
 use homing_api::agent::Info;
-use homing_base::{Ticket, UnverifiedRecord};
 use homing_home::config::{Layers, PublicServers};
+use homing_types::{Ticket, UnverifiedRecord};
 
 use super::config;
 use crate::output;

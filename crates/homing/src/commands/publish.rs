@@ -7,7 +7,7 @@ use clap::Args;
 use homing_api::content::{PublishContent, PublishProgress};
 use homing_api::references::Reference;
 use homing_api::{ApiError, Code, HOMING, words};
-use homing_base::reference::content_path;
+use homing_types::reference::content_path;
 use serde::Serialize;
 
 use super::Outcome;

@@ -10,18 +10,18 @@ use clap::{Args, Subcommand};
 use homing_api::hint::shell_path;
 use homing_api::keys::KeyCertificate;
 use homing_api::{ApiError, Code, HOMING, Stamp};
-use homing_base::limits::{RECORD_BYTES_MAX, RECORD_LIFETIME_MAX};
-use homing_base::record::CardRef;
-use homing_base::time::parse_duration;
-use homing_base::{
+use homing_home::identity_file;
+use homing_home::store::Store;
+use homing_os::clock;
+use homing_registry::cards::{Card, WELL_KNOWN_PATH};
+use homing_registry::proof::{Heartbeat, OwnerProof};
+use homing_types::limits::{RECORD_BYTES_MAX, RECORD_LIFETIME_MAX};
+use homing_types::record::CardRef;
+use homing_types::time::parse_duration;
+use homing_types::{
     Address, AgentRecord, IdentityKey, InstanceId, Mono, Name, NodeId, Now, PublicKey, Record, Seq,
     Service, UnverifiedRecord, Wall,
 };
-use homing_home::identity_file;
-use homing_home::store::Store;
-use homing_registry::cards::{Card, WELL_KNOWN_PATH};
-use homing_registry::proof::{Heartbeat, OwnerProof};
-use homing_system::clock;
 use serde::Serialize;
 use sha2::{Digest, Sha256};
 
@@ -276,7 +276,7 @@ fn blank(key: &IdentityKey, sequence: Seq, wall: Wall) -> AgentRecord {
     AgentRecord::new(key.public(), nobody, sequence, wall)
 }
 
-fn unsigned(error: &homing_base::RecordError) -> ApiError {
+fn unsigned(error: &homing_types::RecordError) -> ApiError {
     ApiError::new(Code::Usage, "cannot sign this record").why(error.to_string()).hint(format!(
         "a record can have at most {RECORD_BYTES_MAX} bytes, 20 tags and 16 services"
     ))

@@ -6,7 +6,7 @@ use clap::Subcommand;
 use homing_api::documents::AdoptReferences;
 use homing_api::references::{Reference, ReferenceResolution, ResolveReference};
 use homing_api::{ApiError, Code, HOMING};
-use homing_base::{IpnsName, IpnsRecord};
+use homing_types::{IpnsName, IpnsRecord};
 
 use super::Outcome;
 use super::audit::logs::warn_incomplete;

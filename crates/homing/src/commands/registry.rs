@@ -10,7 +10,7 @@ use clap::{Args, Subcommand};
 use futures_util::future::join_all;
 use homing_api::agent::{Info, ServedRegistry};
 use homing_api::{ApiError, Code, HOMING};
-use homing_base::{Address, Name, NodeId, RelayRef};
+use homing_types::{Address, Name, NodeId, RelayRef};
 use serde::Serialize;
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::TcpStream;

@@ -9,9 +9,9 @@ use std::path::PathBuf;
 use clap::{Args, Subcommand};
 use homing_api::agent::{ConfigView, Info, ServedRelay};
 use homing_api::{ApiError, Code, HOMING};
-use homing_base::fleet::FleetId;
-use homing_base::{Address, NodeId, RelayRef};
 use homing_control::problem::silence::Addresses;
+use homing_types::fleet::FleetId;
+use homing_types::{Address, NodeId, RelayRef};
 use serde::Serialize;
 
 use super::Outcome;

@@ -4,7 +4,7 @@
 
 use homing_api::Client;
 use homing_api::peers::PeerSummary;
-use homing_system::spelling::is_tag;
+use homing_os::spelling::is_tag;
 
 use crate::output;
 

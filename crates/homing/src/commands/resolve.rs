@@ -26,7 +26,7 @@ pub(crate) async fn run(session: &Session, args: &ResolveArgs) -> Outcome {
 
 /// Returns whether a bare name is one of this agent's references, which take precedence.
 async fn is_own_reference(session: &Session, what: &str) -> Result<bool, homing_api::ApiError> {
-    if what.parse::<homing_base::ReferenceName>().is_err() {
+    if what.parse::<homing_types::ReferenceName>().is_err() {
         return Ok(false);
     }
     // An agent of that name can be looked up even while the list cannot be had.
@@ -36,12 +36,11 @@ async fn is_own_reference(session: &Session, what: &str) -> Result<bool, homing_
 
 /// Detects a reference. Agent identifiers have no slash, and names are shorter than IPNS names.
 fn is_reference(what: &str) -> bool {
-    homing_system::spelling::peer(what).contains('/')
-        || what.parse::<homing_base::IpnsName>().is_ok()
+    homing_os::spelling::peer(what).contains('/') || what.parse::<homing_types::IpnsName>().is_ok()
 }
 
 fn text(found: &Resolution) -> String {
-    let valid = words::duration(found.expires.0.since(homing_system::clock::wall()));
+    let valid = words::duration(found.expires.0.since(homing_os::clock::wall()));
     let replicas = found.replicas.map(|n| format!(" (returned by {})", words::count(n, "node")));
     let by = found.answered_by.as_ref().map(|p| format!(" ({})", p.label())).or(replicas);
     let (by, age) = (by.unwrap_or_default(), words::age(found.issued));

@@ -8,7 +8,7 @@ use homing_api::hint::shell_path;
 use homing_api::{ApiError, Client, Code};
 use homing_home::backup::ROLES;
 use homing_home::home::Home;
-use homing_system::logs::LogTarget;
+use homing_os::logs::LogTarget;
 
 use super::Outcome;
 use super::audit::AuditCommand;
@@ -164,7 +164,7 @@ fn home_of(session: &Session, role: &str) -> Home {
     }
     let mut name = session.home.dir().as_os_str().to_owned();
     name.push(format!("-{role}"));
-    match session.identity_given || homing_system::systemd::credential("identity").is_some() {
+    match session.identity_given || homing_os::systemd::credential("identity").is_some() {
         true => Home::at(name).with_identity(session.home.identity()),
         false => Home::at(name),
     }

@@ -7,8 +7,8 @@ use homing_api::documents::SendRequest;
 use homing_api::exact_json::ExactJson;
 use homing_api::messages::{DeliveryState, OutboxMessage};
 use homing_api::{ApiError, Client, Code, HOMING};
-use homing_base::MessageId;
-use homing_base::time::parse_duration;
+use homing_types::MessageId;
+use homing_types::time::parse_duration;
 
 use super::progress::{Progress, cancelled};
 use super::sidecar::SharedPath;
@@ -149,7 +149,7 @@ async fn wait_for_delivery(
 /// Fails if the peer rejected our attestation. A receipt omits that cause, so this opens a stream.
 async fn check_evidence(session: &Session, message: &OutboxMessage) -> Result<(), ApiError> {
     let (peer, id) = (message.to.node_id.to_string(), message.id);
-    let service = homing_base::Service::MESSAGE;
+    let service = homing_types::Service::MESSAGE;
     match session.client()?.connect(&peer, service, session.answer_timeout()).await {
         Err(error) if error.code == Code::AttestationRejected => {
             Err(error.hint(format!("delivery continues; to stop it: {HOMING} outbox cancel {id}")))

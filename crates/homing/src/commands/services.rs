@@ -6,7 +6,7 @@ use clap::Args;
 use homing_api::documents::Share;
 use homing_api::fleet_services::{FleetService, FleetServices};
 use homing_api::{ApiError, Code, HOMING, Schema};
-use homing_base::Service;
+use homing_types::Service;
 use serde::Serialize;
 
 use super::Outcome;

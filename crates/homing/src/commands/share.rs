@@ -9,12 +9,12 @@ use homing_api::documents::{
 use homing_api::peers::PeerSummary;
 use homing_api::trust::ServiceLimits;
 use homing_api::{ApiError, Code, HOMING};
-use homing_base::permit::describe_limits;
-use homing_base::{Service, ServiceProtocol};
 use homing_control::problem;
 use homing_control::problem::silence::Addresses;
 use homing_home::flags::RequireArgs;
-use homing_system::spelling;
+use homing_os::spelling;
+use homing_types::permit::describe_limits;
+use homing_types::{Service, ServiceProtocol};
 
 use super::own_service::{OwnService, is_own};
 use super::start::StartArgs;

@@ -4,9 +4,9 @@ use std::path::{Path, PathBuf};
 
 use homing_api::documents::IdentifyPath;
 use homing_api::{ApiError, Code, HomeFlag, operations as op};
+use homing_content::sidecar::{Spooled, identify};
 use homing_home::home::Home;
 use homing_home::outgoing::Excludes;
-use homing_transfer::sidecar::{Spooled, identify};
 use serde_json::Value;
 
 use crate::session::Session;

@@ -13,10 +13,10 @@ use homing_api::hint::{shell_path, shell_quote};
 use homing_api::peers::PathKind;
 use homing_api::shown::{HIDDEN, Reader};
 use homing_api::{ApiError, Code, HOMING};
-use homing_base::{Name, RelayRef};
 use homing_home::config::keys::Key;
 use homing_home::config::{ConfigError, RelayChoice, SavedFlags, shown};
-use homing_system::spelling;
+use homing_os::spelling;
+use homing_types::{Name, RelayRef};
 use serde::Serialize;
 use tokio::time::Instant;
 

@@ -9,7 +9,7 @@ use homing_api::documents::{PeerStatus, Status};
 use homing_api::peers::{PathKind, Presence};
 use homing_api::trust::TrustState;
 use homing_api::{ApiError, HOMING};
-use homing_system::spelling::is_tag;
+use homing_os::spelling::is_tag;
 use serde::Serialize;
 
 use super::attest::view::{self, WithAttestation};

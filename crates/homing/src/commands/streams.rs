@@ -10,10 +10,10 @@ use std::time::Duration;
 use clap::Args;
 use homing_api::client::SocketStream;
 use homing_api::{ApiError, Client, Code};
-use homing_base::Service;
 use homing_core::session::{PREAMBLE, limits};
+use homing_mcp_client::tunnel::is_outage;
 use homing_streams::forward::expect_bytes;
-use homing_tools::tunnel::is_outage;
+use homing_types::Service;
 use tokio::time::Instant;
 
 use super::{OK, Outcome, replica};

@@ -1,7 +1,7 @@
 //! `homing topic`: events between trusted peers.
 
 use clap::Subcommand;
-use homing_base::Topic;
+use homing_types::Topic;
 
 use super::{Outcome, recv};
 use crate::render::{Table, words, yes_no};

@@ -5,7 +5,7 @@ use std::time::Duration;
 use futures_util::future::join_all;
 use homing_api::documents::{RestartServiceRequest, ServiceTrial, ServiceView, TrialRequest};
 use homing_api::{ApiError, Code, HOMING, words};
-use homing_base::Service;
+use homing_types::Service;
 use serde_json::json;
 use tokio::time::timeout;
 

@@ -17,9 +17,9 @@ use homing_api::documents::{
 use homing_api::peers::{PathKind, PeerSummary};
 use homing_api::trust::{GrantEffect, StatementFacts, TrustState};
 use homing_api::{ApiError, Code, HOMING, Stamp};
-use homing_base::Service;
 use homing_home::flags::RequireArgs;
-use homing_system::spelling::TICKET_PREFIX;
+use homing_os::spelling::TICKET_PREFIX;
+use homing_types::Service;
 use tokio::time::Instant;
 
 use super::attest::require::report_verdict;

@@ -6,11 +6,11 @@ use clap::Args;
 use homing_api::agent::ServedGateway;
 use homing_api::streams::Protocol;
 use homing_api::{ApiError, Code, HOMING};
-use homing_base::{Name, Service};
 use homing_gateway::{Peer, Target};
+use homing_mcp_client::tunnel::check_protocol;
+use homing_os::spelling;
 use homing_streams::service_list;
-use homing_system::spelling;
-use homing_tools::tunnel::check_protocol;
+use homing_types::{Name, Service};
 use serde::Serialize;
 
 use super::Outcome;

@@ -7,10 +7,10 @@ use homing_api::documents::PeerStatus;
 use homing_api::peers::{PathKind, PeerSummary};
 use homing_api::trust::TrustState;
 use homing_api::{ApiError, Code, HOMING};
-use homing_base::Service;
-use homing_base::fleet::MemberName;
-use homing_system::spelling::is_tag;
-use homing_tools::tunnel::is_outage;
+use homing_mcp_client::tunnel::is_outage;
+use homing_os::spelling::is_tag;
+use homing_types::Service;
+use homing_types::fleet::MemberName;
 use serde::Serialize;
 use tokio::time::Instant;
 
@@ -117,7 +117,7 @@ async fn path_status(
     peer: &str,
     wanted: &[PathKind],
 ) -> Result<Option<PeerStatus>, ApiError> {
-    let is_member = homing_system::spelling::peer(peer).parse::<MemberName>().is_ok();
+    let is_member = homing_os::spelling::peer(peer).parse::<MemberName>().is_ok();
     let status = match session.client()?.status(Some(peer)).await {
         Err(error) if is_member && error.code == Code::NotFound => None,
         status => status?.peers.into_iter().next(),

@@ -16,9 +16,9 @@ use std::path::{Path, PathBuf};
 use std::str::FromStr;
 
 use homing_api::{ApiError, Code, unix_socket};
-use homing_base::Service;
-use homing_system::own_file::OwnFile;
-use homing_system::spelling::is_tag;
+use homing_os::own_file::OwnFile;
+use homing_os::spelling::is_tag;
+use homing_types::Service;
 use tokio::net::{UdpSocket, UnixListener};
 
 use super::socket::Socket;

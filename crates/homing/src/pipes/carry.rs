@@ -16,7 +16,7 @@ use homing_api::client::SocketStream;
 use homing_api::documents::StreamOutcome;
 use homing_api::operations::STREAM_ABORT;
 use homing_api::{ApiError, Client, Code};
-use homing_system::child::Group;
+use homing_os::child::Group;
 use homing_transport::reset::ResetCause;
 use tokio::io::{AsyncRead, AsyncReadExt, AsyncWrite, AsyncWriteExt};
 

@@ -7,7 +7,7 @@ use homing_api::fleets::Membership;
 use homing_api::{ApiError, Code};
 use homing_home::config::variables::SECRETS;
 use homing_http::Stream;
-use homing_system::child::{Group, Program};
+use homing_os::child::{Group, Program};
 use tokio::process::Command;
 
 use super::socket::Socket;

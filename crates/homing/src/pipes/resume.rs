@@ -9,14 +9,14 @@ use std::time::Duration;
 
 use homing_api::client::RawStream;
 use homing_api::{ApiError, Client, Code};
-use homing_base::Mono;
 use homing_core::session::{
     Delivery, Open, Reason, Session, SessionFailure, SessionId, WakeupAction, limits,
 };
 use homing_home::identity_file::random_seed;
-use homing_system::child::{Group, UNREAD_BYTES_MAX};
-use homing_system::linger::{self, Linger};
+use homing_os::child::{Group, UNREAD_BYTES_MAX};
+use homing_os::linger::{self, Linger};
 use homing_transport::reset::ResetCause;
+use homing_types::Mono;
 use tokio::io::{AsyncRead, AsyncReadExt, AsyncWrite, AsyncWriteExt};
 use tokio::sync::mpsc;
 use tokio::time::{Instant, timeout};
@@ -44,7 +44,7 @@ pub(crate) async fn open(
     detached_max: Duration,
 ) -> (ByteCounts, Result<Option<i32>, ApiError>) {
     // Only the member that began a session can resume it.
-    if homing_system::spelling::is_tag(&dialler.to.peer) {
+    if homing_os::spelling::is_tag(&dialler.to.peer) {
         dialler.to.peer.clone_from(&first.peer);
     }
     let mut id = [0; 16];

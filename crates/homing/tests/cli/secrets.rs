@@ -1,7 +1,7 @@
 //! Checks that a known secret key never appears in any output.
 
-use homing_base::IdentityKey;
-use homing_base::identity;
+use homing_types::IdentityKey;
+use homing_types::identity;
 
 use crate::support::Home;
 

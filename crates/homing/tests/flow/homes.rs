@@ -13,11 +13,11 @@
 use std::os::unix::fs::{FileExt, PermissionsExt};
 use std::process::Command;
 
-use homing_base::fleet::Token;
-use homing_base::{Mono, Now, Wall};
 use homing_core::io::{Addressee, Meaning, Placement};
 use homing_home::store::Store;
 use homing_registry::storage::{SqliteStorage, Storage};
+use homing_types::fleet::Token;
+use homing_types::{Mono, Now, Wall};
 use serde_json::{Value, json};
 
 use crate::flow::disks::{peer_of, start};

@@ -24,7 +24,7 @@ fn reset(side: &mut Side) {
     socket.set_nonblocking(true).unwrap();
     let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build().unwrap();
     runtime.block_on(async {
-        homing_system::linger::deliver(&mut tokio::net::TcpStream::from_std(socket).unwrap()).await;
+        homing_os::linger::deliver(&mut tokio::net::TcpStream::from_std(socket).unwrap()).await;
     });
 }
 

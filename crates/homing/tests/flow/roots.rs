@@ -7,11 +7,11 @@ use std::path::Path;
 use std::process::Command;
 use std::time::Duration;
 
-use homing_base::root::Predecessor;
-use homing_base::{RootKey, identity};
-use homing_system::clock;
+use homing_os::clock;
 use homing_testing::skip;
 use homing_testing::swtpm::program;
+use homing_types::root::Predecessor;
+use homing_types::{RootKey, identity};
 use serde_json::Value;
 
 use crate::support::{Home, Running, binary, converse_with, finished};

@@ -4,14 +4,14 @@
 use std::path::{Path, PathBuf};
 use std::sync::mpsc;
 
-use homing_audit::{Log, Options};
-use homing_base::{IdentityKey, Wall};
+use homing_audit_log::{Log, Options};
 use homing_core::audit::entry::RoleChange;
 use homing_core::audit::note::KeyType;
 use homing_core::audit::tiles::{parse_bundle, push_entry, tile_bytes};
 use homing_core::audit::{
     Checkpoint, Entry, Fact, Frontier, Hash, NoteKey, NoteSigner, PURPOSE_LOG, UnverifiedEntry,
 };
+use homing_types::{IdentityKey, Wall};
 
 use crate::support::Home;
 

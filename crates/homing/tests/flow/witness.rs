@@ -6,13 +6,13 @@ use std::path::Path;
 use std::sync::mpsc;
 
 use data_encoding::BASE64;
-use homing_audit::{Log, Options, Reader};
-use homing_base::{IdentityKey, Wall};
+use homing_audit_log::{Log, Options, Reader};
 use homing_core::audit::checkpoint::Cosignature;
 use homing_core::audit::entry::RoleChange;
 use homing_core::audit::note::{KeyType, NoteSignature};
 use homing_core::audit::{Checkpoint, Fact, NoteKey, PURPOSE_COSIGNER, cosigner_name};
 use homing_testing::until;
+use homing_types::{IdentityKey, Wall};
 
 use crate::flow::audit::reports;
 use crate::support::Home;
@@ -31,7 +31,7 @@ fn registry() -> (Home, String) {
 
 fn identity(home: &Home) -> IdentityKey {
     let text = std::fs::read_to_string(home.path("identity.json")).unwrap();
-    homing_base::identity::from_json(&text).unwrap()
+    homing_types::identity::from_json(&text).unwrap()
 }
 
 /// Sends a POST and returns the status and body.

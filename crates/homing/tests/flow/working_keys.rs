@@ -2,11 +2,11 @@
 
 use std::os::unix::fs::PermissionsExt;
 
-use homing_base::root::Predecessor;
-use homing_base::{IdentityKey, RootKey, identity};
+use homing_os::clock;
 use homing_registry::cards::did_key;
-use homing_system::clock;
 use homing_testing::until;
+use homing_types::root::Predecessor;
+use homing_types::{IdentityKey, RootKey, identity};
 use serde_json::Value;
 
 use crate::flow::audit::reports;

@@ -20,7 +20,7 @@ use std::process::ExitCode;
 use std::thread;
 use std::time::{Duration, Instant};
 
-use homing_lab::{delay, natcheck, sockets};
+use homing_nat_lab::{delay, natcheck, sockets};
 use sha2::{Digest, Sha256};
 
 fn main() -> ExitCode {

@@ -4,9 +4,9 @@ use std::thread;
 use std::time::Duration;
 
 use anyhow::{Result, ensure};
-use homing_lab::impair::{Effect, Impairments, Packets};
-use homing_lab::nat::Nat::{PortRestricted, Symmetric};
-use homing_lab::topology::Place::Behind;
+use homing_nat_lab::impair::{Effect, Impairments, Packets};
+use homing_nat_lab::nat::Nat::{PortRestricted, Symmetric};
+use homing_nat_lab::topology::Place::Behind;
 
 use crate::harness::{Notes, Scenario};
 use crate::ports::send;

@@ -4,9 +4,9 @@ use std::cell::Cell;
 use std::net::Ipv4Addr;
 
 use anyhow::{Context, Result, ensure};
-use homing_lab::agent::Agent;
-use homing_lab::nat::Nat::PortRestricted;
-use homing_lab::topology::{Lab, Router};
+use homing_nat_lab::agent::Agent;
+use homing_nat_lab::nat::Nat::PortRestricted;
+use homing_nat_lab::topology::{Lab, Router};
 use homing_testing::daemon::MULTICAST_DNS;
 use homing_testing::web::Server;
 use serde_json::Value;

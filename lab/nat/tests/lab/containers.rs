@@ -3,10 +3,10 @@
 use std::time::Duration;
 
 use anyhow::{Context, Result, ensure};
-use homing_lab::agent::{Agent, Relay};
-use homing_lab::nat::Nat::{Masquerade, PortRestricted, Symmetric};
-use homing_lab::topology::Host;
-use homing_lab::topology::Place::{Behind, Carrier};
+use homing_nat_lab::agent::{Agent, Relay};
+use homing_nat_lab::nat::Nat::{Masquerade, PortRestricted, Symmetric};
+use homing_nat_lab::topology::Host;
+use homing_nat_lab::topology::Place::{Behind, Carrier};
 
 use crate::harness::{Notes, Scenario};
 use crate::members::{invite, wait};

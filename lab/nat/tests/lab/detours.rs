@@ -4,7 +4,7 @@ use std::thread;
 use std::time::{Duration, Instant};
 
 use anyhow::{Result, ensure};
-use homing_lab::impair::{Effect, Packets};
+use homing_nat_lab::impair::{Effect, Packets};
 
 use crate::harness::{Notes, Scenario, side_by_side};
 use crate::testbed::Layout::{self, DualStack, TwoNats};

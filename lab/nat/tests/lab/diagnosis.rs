@@ -1,11 +1,11 @@
 //! Tests that `doctor`, `netcheck`, `status` and `explain` name a fault, and only one that is there.
 
 use anyhow::{Result, ensure};
-use homing_lab::agent::Agent;
-use homing_lab::impair::{Effect, Impairments, Packets};
-use homing_lab::ipv6::Families;
-use homing_lab::nat::Nat::UdpBlocked;
-use homing_lab::topology::Place::{Behind, Public};
+use homing_nat_lab::agent::Agent;
+use homing_nat_lab::impair::{Effect, Impairments, Packets};
+use homing_nat_lab::ipv6::Families;
+use homing_nat_lab::nat::Nat::UdpBlocked;
+use homing_nat_lab::topology::Place::{Behind, Public};
 
 use crate::harness::{Notes, Scenario};
 use crate::testbed::{Layout, Span, Testbed};

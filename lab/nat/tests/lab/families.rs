@@ -1,7 +1,7 @@
 //! Tests IPv6-only, dual-stack and IPv4-only peers with a dual-stack relay.
 
 use anyhow::{Context, Result, ensure};
-use homing_lab::ipv6::Families::{self, Both, V4, V6};
+use homing_nat_lab::ipv6::Families::{self, Both, V4, V6};
 
 use crate::harness::{Notes, Scenario};
 use crate::matrix::{explained, goes_direct};

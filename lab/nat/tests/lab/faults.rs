@@ -4,8 +4,8 @@ use std::thread;
 use std::time::{Duration, Instant};
 
 use anyhow::{Context, Result, ensure};
-use homing_lab::nat::Nat::{PortRestricted, Symmetric};
-use homing_lab::topology::Place::{self, Behind};
+use homing_nat_lab::nat::Nat::{PortRestricted, Symmetric};
+use homing_nat_lab::topology::Place::{self, Behind};
 use homing_testing::WAIT_LIMIT;
 
 use crate::harness::{Notes, Scenario};

@@ -4,9 +4,9 @@ use std::net::Ipv4Addr;
 use std::process::Command;
 
 use anyhow::{Context, Result, ensure};
-use homing_lab::agent::Lines;
-use homing_lab::nat::{Filtering, Mapping, Nat};
-use homing_lab::topology::{Host, Lab, Place, Router};
+use homing_nat_lab::agent::Lines;
+use homing_nat_lab::nat::{Filtering, Mapping, Nat};
+use homing_nat_lab::topology::{Host, Lab, Place, Router};
 use homing_testing::{WAIT_LIMIT, exec};
 
 use crate::harness::{Notes, Scenario};

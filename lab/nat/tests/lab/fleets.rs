@@ -5,10 +5,10 @@ use std::thread;
 use std::time::{Duration, Instant};
 
 use anyhow::{Context, Result, ensure};
-use homing_lab::agent::{Agent, Lines, Relay};
-use homing_lab::nat::Nat::Symmetric;
-use homing_lab::topology::Place::Public;
-use homing_lab::topology::Router;
+use homing_nat_lab::agent::{Agent, Lines, Relay};
+use homing_nat_lab::nat::Nat::Symmetric;
+use homing_nat_lab::topology::Place::Public;
+use homing_nat_lab::topology::Router;
 use homing_testing::{WAIT_LIMIT, within};
 use serde_json::Value;
 

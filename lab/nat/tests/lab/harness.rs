@@ -9,7 +9,7 @@ use std::thread;
 use std::time::{Duration, Instant};
 
 use anyhow::{Result, anyhow, ensure};
-use homing_lab::{agent, capability};
+use homing_nat_lab::{agent, capability};
 use homing_testing::{logs, namespace};
 
 /// The prefix of the scenarios that run alone.

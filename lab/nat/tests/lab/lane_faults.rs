@@ -3,7 +3,7 @@
 use std::time::Instant;
 
 use anyhow::Result;
-use homing_lab::impair::{Effect, Packets};
+use homing_nat_lab::impair::{Effect, Packets};
 
 use crate::detours::{SMALL_PACKETS_ONLY, THROTTLED};
 use crate::harness::{Notes, Scenario};

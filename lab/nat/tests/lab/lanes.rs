@@ -11,9 +11,9 @@ use std::thread::{self, JoinHandle};
 use std::time::Duration;
 
 use anyhow::{Context, Result, ensure};
-use homing_lab::agent::{Agent, Lines};
-use homing_lab::nat::Nat::{PortRestricted, UdpBlocked};
-use homing_lab::topology::Place::{Behind, Public};
+use homing_nat_lab::agent::{Agent, Lines};
+use homing_nat_lab::nat::Nat::{PortRestricted, UdpBlocked};
+use homing_nat_lab::topology::Place::{Behind, Public};
 use homing_testing::{WAIT_LIMIT, exec};
 
 use crate::harness::{Notes, Scenario};

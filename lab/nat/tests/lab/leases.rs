@@ -4,9 +4,9 @@ use std::thread::sleep;
 use std::time::{Duration, Instant};
 
 use anyhow::{Result, ensure};
-use homing_lab::agent::{Agent, Lines};
-use homing_lab::ipv6::Families;
-use homing_lab::topology::{Host, Lab};
+use homing_nat_lab::agent::{Agent, Lines};
+use homing_nat_lab::ipv6::Families;
+use homing_nat_lab::topology::{Host, Lab};
 
 use crate::harness::{Notes, Scenario};
 use crate::members::invite;

@@ -4,8 +4,8 @@
 use std::time::{Duration, Instant};
 
 use anyhow::{Context, Result, ensure};
-use homing_lab::nat::Nat::{FullCone, PortRestricted, Symmetric, UdpBlocked};
-use homing_lab::topology::Place::{self, Behind, Carrier, Public};
+use homing_nat_lab::nat::Nat::{FullCone, PortRestricted, Symmetric, UdpBlocked};
+use homing_nat_lab::topology::Place::{self, Behind, Carrier, Public};
 use homing_testing::{WAIT_LIMIT, within};
 
 use crate::harness::{Notes, Scenario};

@@ -4,8 +4,8 @@ use std::net::{Ipv4Addr, SocketAddr, SocketAddrV4};
 use std::sync::Arc;
 
 use anyhow::{Context, Result};
-use homing_lab::agent::Agent;
-use homing_lab::sockets::Sockets;
+use homing_nat_lab::agent::Agent;
+use homing_nat_lab::sockets::Sockets;
 use homing_testing::web::{Client, Server};
 use homing_testing::{Outcome, WAIT_LIMIT, within};
 

@@ -4,9 +4,9 @@ use std::time::{Duration, Instant};
 use std::{mem, thread};
 
 use anyhow::{Context, Result, ensure};
-use homing_lab::agent::Agent;
-use homing_lab::nat::Nat::{FullCone, PortRestricted, Symmetric};
-use homing_lab::topology::{Host, Place, Place::*, Router};
+use homing_nat_lab::agent::Agent;
+use homing_nat_lab::nat::Nat::{FullCone, PortRestricted, Symmetric};
+use homing_nat_lab::topology::{Host, Place, Place::*, Router};
 
 use crate::harness::{Notes, Scenario};
 use crate::workload::{PAUSE_LIMIT, Workload};

@@ -3,8 +3,8 @@
 use std::time::Instant;
 
 use anyhow::{Context, Result};
-use homing_lab::nat::Nat::PortRestricted;
-use homing_lab::topology::Place::{Behind, Public};
+use homing_nat_lab::nat::Nat::PortRestricted;
+use homing_nat_lab::topology::Place::{Behind, Public};
 
 use crate::harness::{Notes, Scenario};
 use crate::members::{Caller, EXPOSE_WEB, invite, serve, wait};

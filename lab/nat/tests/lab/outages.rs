@@ -5,10 +5,10 @@ use std::thread;
 use std::time::{Duration, Instant};
 
 use anyhow::{Result, ensure};
-use homing_lab::agent::Lines;
-use homing_lab::impair::{Effect, Packets};
-use homing_lab::nat::Nat::PortRestricted;
-use homing_lab::topology::Place::Behind;
+use homing_nat_lab::agent::Lines;
+use homing_nat_lab::impair::{Effect, Packets};
+use homing_nat_lab::nat::Nat::PortRestricted;
+use homing_nat_lab::topology::Place::Behind;
 
 use crate::detours::leave_and_return;
 use crate::harness::{Notes, Scenario, side_by_side};

@@ -3,9 +3,9 @@
 use std::time::Duration;
 
 use anyhow::{Result, ensure};
-use homing_lab::agent::Agent;
-use homing_lab::nat::Nat::{Masquerade, PortRestricted, Symmetric, UdpBlocked};
-use homing_lab::topology::Place::{self, Behind, Carrier};
+use homing_nat_lab::agent::Agent;
+use homing_nat_lab::nat::Nat::{Masquerade, PortRestricted, Symmetric, UdpBlocked};
+use homing_nat_lab::topology::Place::{self, Behind, Carrier};
 
 use crate::harness::{Notes, Scenario};
 use crate::world::{World, introduce, ms, path_kind, ping_until_direct, status, until_direct};

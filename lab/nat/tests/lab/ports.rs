@@ -5,11 +5,11 @@ use std::thread;
 use std::time::{Duration, Instant};
 
 use anyhow::{Context, Result, ensure};
-use homing_lab::agent::Lines;
-use homing_lab::impair::{Effect, Impairments, Packets};
-use homing_lab::nat::Nat::{PortRestricted, Symmetric};
-use homing_lab::topology::Host;
-use homing_lab::topology::Place::{self, Behind, Carrier};
+use homing_nat_lab::agent::Lines;
+use homing_nat_lab::impair::{Effect, Impairments, Packets};
+use homing_nat_lab::nat::Nat::{PortRestricted, Symmetric};
+use homing_nat_lab::topology::Host;
+use homing_nat_lab::topology::Place::{self, Behind, Carrier};
 use homing_testing::{WAIT_LIMIT, exec};
 
 use crate::harness::{Notes, Scenario};

@@ -9,9 +9,9 @@ use std::process::Command;
 use std::time::{Duration, Instant};
 
 use anyhow::{Context, Result, anyhow, ensure};
-use homing_lab::agent::{Agent, Lines, Relay, binary};
-use homing_lab::nat::Nat::PortRestricted;
-use homing_lab::topology::{Lab, Place::Behind};
+use homing_nat_lab::agent::{Agent, Lines, Relay, binary};
+use homing_nat_lab::nat::Nat::PortRestricted;
+use homing_nat_lab::topology::{Lab, Place::Behind};
 use homing_testing::exec::{self, Finished};
 use homing_testing::{WAIT_LIMIT, postgres};
 use tempfile::TempDir;

@@ -3,9 +3,9 @@
 use std::time::{Duration, Instant};
 
 use anyhow::{Result, ensure};
-use homing_lab::agent::Agent;
-use homing_lab::nat::Nat::{PortRestricted, Symmetric};
-use homing_lab::topology::Place::Behind;
+use homing_nat_lab::agent::Agent;
+use homing_nat_lab::nat::Nat::{PortRestricted, Symmetric};
+use homing_nat_lab::topology::Place::Behind;
 
 use crate::harness::{Notes, Scenario};
 use crate::world::{World, introduce, ms, until};

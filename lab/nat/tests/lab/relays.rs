@@ -4,9 +4,9 @@ use std::thread;
 use std::time::{Duration, Instant};
 
 use anyhow::{Context, Result, ensure};
-use homing_lab::agent::Agent;
-use homing_lab::nat::Nat::{PortRestricted, Symmetric};
-use homing_lab::topology::Place::{Behind, Public};
+use homing_nat_lab::agent::Agent;
+use homing_nat_lab::nat::Nat::{PortRestricted, Symmetric};
+use homing_nat_lab::topology::Place::{Behind, Public};
 use serde_json::Value;
 
 use crate::harness::{Notes, Scenario};

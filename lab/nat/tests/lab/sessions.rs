@@ -9,10 +9,10 @@ use std::thread;
 use std::time::{Duration, Instant};
 
 use anyhow::{Context, Result, bail, ensure};
-use homing_lab::agent::Lines;
-use homing_lab::nat::Nat::{PortRestricted, Symmetric};
-use homing_lab::topology::Place::Behind;
-use homing_lab::topology::Segment;
+use homing_nat_lab::agent::Lines;
+use homing_nat_lab::nat::Nat::{PortRestricted, Symmetric};
+use homing_nat_lab::topology::Place::Behind;
+use homing_nat_lab::topology::Segment;
 use homing_testing::{WAIT_LIMIT, exec};
 
 use crate::harness::{Notes, Scenario};

@@ -3,9 +3,9 @@
 use std::time::{Duration, Instant};
 
 use anyhow::{Result, bail, ensure};
-use homing_lab::agent::Agent;
-use homing_lab::nat::Nat::PortRestricted;
-use homing_lab::topology::Router;
+use homing_nat_lab::agent::Agent;
+use homing_nat_lab::nat::Nat::PortRestricted;
+use homing_nat_lab::topology::Router;
 use homing_testing::daemon::MULTICAST_DNS;
 use homing_testing::web::{Client, Server};
 

@@ -6,8 +6,8 @@ use std::thread;
 use std::time::Duration;
 
 use anyhow::{Result, ensure};
-use homing_lab::nat::Nat::PortRestricted;
-use homing_lab::topology::{Host, Place::Behind, Place::Public};
+use homing_nat_lab::nat::Nat::PortRestricted;
+use homing_nat_lab::topology::{Host, Place::Behind, Place::Public};
 
 use crate::harness::{Notes, Scenario};
 use crate::world::{World, introduce, until_direct};
@@ -38,7 +38,10 @@ fn stranger(notes: &mut Notes) -> Result<()> {
 }
 
 /// Runs every command available to an untrusted peer and returns the output.
-fn pry(stranger: &homing_lab::agent::Agent, shy: &homing_lab::agent::Agent) -> Result<String> {
+fn pry(
+    stranger: &homing_nat_lab::agent::Agent,
+    shy: &homing_nat_lab::agent::Agent,
+) -> Result<String> {
     let id = shy.node_id()?;
     let mut seen = stranger.json(&["resolve", "shy"])?.to_string();
     for arguments in [["ping", "shy"], ["ping", &id]] {

@@ -6,8 +6,8 @@ use std::thread;
 use std::time::Duration;
 
 use anyhow::{Result, ensure};
-use homing_lab::impair::{Effect, Impairments, Packets};
-use homing_lab::topology::Place::Public;
+use homing_nat_lab::impair::{Effect, Impairments, Packets};
+use homing_nat_lab::topology::Place::Public;
 use homing_testing::WAIT_LIMIT;
 
 use crate::harness::{Notes, Scenario};

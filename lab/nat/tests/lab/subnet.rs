@@ -4,8 +4,8 @@ use std::thread;
 use std::time::{Duration, Instant};
 
 use anyhow::{Context, Result, ensure};
-use homing_lab::agent::Agent;
-use homing_lab::topology::Lab;
+use homing_nat_lab::agent::Agent;
+use homing_nat_lab::topology::Lab;
 use homing_testing::exec;
 
 use crate::harness::{Notes, Scenario};

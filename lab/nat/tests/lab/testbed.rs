@@ -1,11 +1,11 @@
 //! Two members with a direct path, a relay and a workload, on a network that can be impaired.
 
 use anyhow::Result;
-use homing_lab::impair::{Effect, Impairment, Impairments, Packets, Site};
-use homing_lab::ipv6::Families;
-use homing_lab::nat::Nat::PortRestricted;
-use homing_lab::topology::Place::{Behind, Public};
-use homing_lab::topology::Router;
+use homing_nat_lab::impair::{Effect, Impairment, Impairments, Packets, Site};
+use homing_nat_lab::ipv6::Families;
+use homing_nat_lab::nat::Nat::PortRestricted;
+use homing_nat_lab::topology::Place::{Behind, Public};
+use homing_nat_lab::topology::Router;
 
 use crate::members::{invite, wait};
 use crate::workload::Workload;

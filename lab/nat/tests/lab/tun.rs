@@ -6,9 +6,9 @@ use std::process::{Child, Command, Stdio};
 use std::time::Instant;
 
 use anyhow::{Context, Result, bail, ensure};
-use homing_lab::agent::Agent;
-use homing_lab::nat::Nat::PortRestricted;
-use homing_lab::topology::{Host, Place, Place::Behind, Place::Public};
+use homing_nat_lab::agent::Agent;
+use homing_nat_lab::nat::Nat::PortRestricted;
+use homing_nat_lab::topology::{Host, Place, Place::Behind, Place::Public};
 use homing_testing::{WAIT_LIMIT, exec};
 
 use crate::harness::{Notes, Scenario, Skip};

@@ -4,11 +4,11 @@ use std::thread;
 use std::time::{Duration, Instant};
 
 use anyhow::{Context, Result, ensure};
-use homing_lab::agent::{Agent, Lines};
-use homing_lab::impair::{Effect, Impairments, Packets};
-use homing_lab::ipv6::Families;
-use homing_lab::nat::Nat::Symmetric;
-use homing_lab::topology::Place::{Behind, Public};
+use homing_nat_lab::agent::{Agent, Lines};
+use homing_nat_lab::impair::{Effect, Impairments, Packets};
+use homing_nat_lab::ipv6::Families;
+use homing_nat_lab::nat::Nat::Symmetric;
+use homing_nat_lab::topology::Place::{Behind, Public};
 use serde_json::Value;
 
 use crate::harness::{Notes, Scenario};

@@ -3,9 +3,9 @@
 use std::time::{Duration, Instant};
 
 use anyhow::{Context, Result, bail, ensure};
-use homing_lab::agent::{Agent, Lines, Relay};
-use homing_lab::ipv6::Families;
-use homing_lab::topology::{Host, Lab, Place, Router, Segment};
+use homing_nat_lab::agent::{Agent, Lines, Relay};
+use homing_nat_lab::ipv6::Families;
+use homing_nat_lab::topology::{Host, Lab, Place, Router, Segment};
 use homing_testing::{WAIT_LIMIT, within};
 use serde_json::Value;
 

@@ -5,7 +5,7 @@ use homing_api::documents::{AgentDetails, FleetMember, PeerStatus, PolicyVerdict
 use homing_api::exposures::NOT_HTTP_PORTS;
 use homing_api::operations as op;
 use homing_api::trust::TrustState;
-use homing_base::{NodeId, Service};
+use homing_types::{NodeId, Service};
 use maud::{Html, html};
 use serde_json::json;
 

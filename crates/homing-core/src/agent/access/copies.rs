@@ -4,10 +4,10 @@
 //! and its requirement, and the policy is asked about a call to the publisher. The peer shows its
 //! evidence to this agent.
 
-use homing_base::attestation::Requirement;
-use homing_base::permit::Permit;
-use homing_base::statement::{Deference, SignedStatement};
-use homing_base::{NodeId, Now, Service};
+use homing_types::attestation::Requirement;
+use homing_types::permit::Permit;
+use homing_types::statement::{Deference, SignedStatement};
+use homing_types::{NodeId, Now, Service};
 
 use super::{Access, GRANT_RULE, built_in, permits};
 use crate::agent::Agent;

@@ -5,8 +5,8 @@
 
 use std::time::Duration;
 
-use homing_base::attestation::Requirement;
-use homing_base::{InstanceId, Name, Now, Service, fleet};
+use homing_types::attestation::Requirement;
+use homing_types::{InstanceId, Name, Now, Service, fleet};
 
 use super::{Access, is_exempt};
 use crate::io::{EvidenceStatus, Report};

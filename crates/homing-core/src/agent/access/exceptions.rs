@@ -1,9 +1,9 @@
 //! Compares a grant between two members with their policy, so that users can be told where the two
 //! differ.
 
-use homing_base::permit::{CallLimits, ExampleRequest, listed_path};
-use homing_base::statement::SignedStatement;
-use homing_base::{Name, Scope, Service, fleet};
+use homing_types::permit::{CallLimits, ExampleRequest, listed_path};
+use homing_types::statement::SignedStatement;
+use homing_types::{Name, Scope, Service, fleet};
 
 use super::{Access, built_in};
 use crate::trust::access::ALL;

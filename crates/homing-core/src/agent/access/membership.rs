@@ -1,8 +1,8 @@
 //! What a peer's membership means while it is away, and for a handshake with it.
 
-use homing_base::fleet::{FleetError, Verdict};
-use homing_base::statement::{Deference, SignedStatement};
-use homing_base::{Name, NodeId, Scope, Service};
+use homing_types::fleet::{FleetError, Verdict};
+use homing_types::statement::{Deference, SignedStatement};
+use homing_types::{Name, NodeId, Scope, Service};
 
 use super::{Access, built_in};
 use crate::io::{Failure, FleetCause};

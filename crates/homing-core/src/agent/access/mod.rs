@@ -23,10 +23,10 @@ mod permits;
 #[cfg(test)]
 mod tests;
 
-use homing_base::fleet::{self, Reason};
-use homing_base::permit::Permit;
-use homing_base::statement::SignedStatement;
-use homing_base::{InstanceId, Name, NodeId, Now, Scope, Service};
+use homing_types::fleet::{self, Reason};
+use homing_types::permit::Permit;
+use homing_types::statement::SignedStatement;
+use homing_types::{InstanceId, Name, NodeId, Now, Scope, Service};
 
 use crate::fleets::Fleets;
 use crate::io::{

@@ -4,9 +4,9 @@
 //! is allowed, because the daemon's user could reach the program anyway. A sandbox could not, so
 //! with [`crate::io::Settings::is_sandboxed`] a policy has to allow it.
 
-use homing_base::Service;
-use homing_base::fleet::{FleetId, Reason};
-use homing_base::permit::Permit;
+use homing_types::Service;
+use homing_types::fleet::{FleetId, Reason};
+use homing_types::permit::Permit;
 
 use super::{Access, Basis, Decision, Evidence, Relation, by_policy};
 use crate::fleets::Callers;

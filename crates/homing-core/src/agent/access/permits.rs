@@ -2,10 +2,10 @@
 //!
 //! A grant's limits and a policy's must both allow a request. Of several fleets, one is enough.
 
-use homing_base::attestation::Requirement;
-use homing_base::permit::Permit;
-use homing_base::statement::SignedStatement;
-use homing_base::{Name, Service, fleet};
+use homing_types::attestation::Requirement;
+use homing_types::permit::Permit;
+use homing_types::statement::SignedStatement;
+use homing_types::{Name, Service, fleet};
 
 use super::Access;
 

@@ -3,10 +3,10 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-use homing_base::attestation::{Appraisal, Claims, EvidenceKind};
-use homing_base::fleet::{Body, FleetId, Invitation, Ledger, Token};
-use homing_base::statement::Deference;
-use homing_base::{IdentityKey, Mono, StatementKind, Wall};
+use homing_types::attestation::{Appraisal, Claims, EvidenceKind};
+use homing_types::fleet::{Body, FleetId, Invitation, Ledger, Token};
+use homing_types::statement::Deference;
+use homing_types::{IdentityKey, Mono, StatementKind, Wall};
 
 use super::*;
 use crate::fleets::Interest;
@@ -194,7 +194,7 @@ fn terms(text: &str, is_ours: bool) -> Option<Terms> {
             "reset" => Some(Deference::Reset),
             _ => None,
         },
-        above: homing_base::Seq((1 << 50) + 10 * rank),
+        above: homing_types::Seq((1 << 50) + 10 * rank),
         ..terms
     })
 }
@@ -216,9 +216,9 @@ fn fleets(with_peer: bool) -> Fleets {
     };
     let mut ours = join(1);
     if with_peer {
-        let (instance, sequence) = (InstanceId([2; 32]), homing_base::Seq(1));
+        let (instance, sequence) = (InstanceId([2; 32]), homing_types::Seq(1));
         let mut record =
-            homing_base::AgentRecord::new(key(2).public(), instance, sequence, NOW.wall);
+            homing_types::AgentRecord::new(key(2).public(), instance, sequence, NOW.wall);
         record.expires = NOW.wall.after(Duration::from_secs(60));
         let memberships: Vec<_> = join(2).own(NOW).cloned().collect();
         let record =

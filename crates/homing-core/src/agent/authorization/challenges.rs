@@ -3,8 +3,8 @@
 use std::collections::BTreeSet;
 use std::time::Duration;
 
-use homing_base::attestation::{EvidenceKind, Requirement};
-use homing_base::{Mono, NodeId, Now};
+use homing_types::attestation::{EvidenceKind, Requirement};
+use homing_types::{Mono, NodeId, Now};
 
 use super::verdicts::Verdicts;
 use super::{Authorization, RETRY_MIN};

@@ -1,8 +1,8 @@
 //! Keeps [`crate::restrictions`] up to date, and refuses the calls that a lost one may concern.
 
-use homing_base::attestation::Requirement;
-use homing_base::statement::{Deference, SignedStatement};
-use homing_base::{NodeId, Record, Scope, Service};
+use homing_types::attestation::Requirement;
+use homing_types::statement::{Deference, SignedStatement};
+use homing_types::{NodeId, Record, Scope, Service};
 
 use super::{Authorization, RETRY_MIN};
 use crate::agent::access::built_in;

@@ -15,8 +15,8 @@ pub(super) mod verdicts;
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
-use homing_base::attestation::Requirement;
-use homing_base::{InstanceId, Mono, NodeId, Rank, Service};
+use homing_types::attestation::Requirement;
+use homing_types::{InstanceId, Mono, NodeId, Rank, Service};
 
 use super::access::{Evidence, built_in};
 use super::change::Change;

@@ -2,8 +2,8 @@
 
 use std::time::Duration;
 
-use homing_base::attestation::Requirement;
-use homing_base::{NodeId, Now, Service};
+use homing_types::attestation::Requirement;
+use homing_types::{NodeId, Now, Service};
 
 use super::current_report;
 use crate::agent::state::State;

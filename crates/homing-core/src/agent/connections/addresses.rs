@@ -2,7 +2,7 @@
 
 use std::net::SocketAddr;
 
-use homing_base::{InstanceId, NodeId};
+use homing_types::{InstanceId, NodeId};
 
 use super::Connections;
 use crate::agent::context::Context;

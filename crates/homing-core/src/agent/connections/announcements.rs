@@ -1,6 +1,6 @@
 //! Sends this agent's record and statements on every link that lacks them.
 
-use homing_base::{Mono, NodeId};
+use homing_types::{Mono, NodeId};
 
 use super::Connections;
 use crate::agent::context::Context;

@@ -3,8 +3,8 @@
 //! A member sends its candidates right after its `Hello`, whose record holds its membership. The other
 //! side can then admit it and answer, so that one round trip introduces both doors.
 
-use homing_base::limits::{CERTIFIED_EXTRA_BYTES, DIRECT_ADDRESSES_MAX, RELAYS_MAX};
-use homing_base::{NodeId, RelayRef};
+use homing_types::limits::{CERTIFIED_EXTRA_BYTES, DIRECT_ADDRESSES_MAX, RELAYS_MAX};
+use homing_types::{NodeId, RelayRef};
 
 use super::{Connections, MainDoor};
 use crate::agent::change::Change;

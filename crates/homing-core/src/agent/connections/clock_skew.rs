@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use homing_base::{Mono, NodeId, Wall};
+use homing_types::{Mono, NodeId, Wall};
 
 use super::Connections;
 use crate::agent::context::Context;

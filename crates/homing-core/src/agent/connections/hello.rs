@@ -1,6 +1,6 @@
 //! Authenticates links: both sides send `Hello`, whose record must name the link's endpoint.
 
-use homing_base::{Generation, NodeId, Record, RecordError, UnverifiedRecord};
+use homing_types::{Generation, NodeId, Record, RecordError, UnverifiedRecord};
 use tracing::debug;
 
 use super::Connections;

@@ -3,8 +3,8 @@
 use std::collections::BTreeSet;
 use std::net::SocketAddr;
 
-use homing_base::limits::RECORDS_PER_MESSAGE_MAX;
-use homing_base::{NodeId, Record, RecordError, UnverifiedRecord};
+use homing_types::limits::RECORDS_PER_MESSAGE_MAX;
+use homing_types::{NodeId, Record, RecordError, UnverifiedRecord};
 use minicbor::bytes::ByteVec;
 use tracing::debug;
 

@@ -22,7 +22,7 @@ mod watches;
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::SocketAddr;
 
-use homing_base::{InstanceId, Mono, NodeId, Record, RelayRef, Wall};
+use homing_types::{InstanceId, Mono, NodeId, Record, RelayRef, Wall};
 
 use super::change::Change;
 use super::context::{Context, Part};

@@ -6,7 +6,7 @@
 use std::collections::BTreeSet;
 use std::time::Duration;
 
-use homing_base::Mono;
+use homing_types::Mono;
 
 use super::pace::is_large_relay;
 use super::{Connections, crowd_delay};

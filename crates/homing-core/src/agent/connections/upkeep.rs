@@ -2,7 +2,7 @@
 //!
 //! An authenticated link that only the DHT uses is not probed; the DHT closes it.
 
-use homing_base::NodeId;
+use homing_types::NodeId;
 
 use super::Connections;
 use super::pace::crowd_pace;

@@ -5,7 +5,7 @@
 
 use std::time::Duration;
 
-use homing_base::NodeId;
+use homing_types::NodeId;
 
 use super::Connections;
 use crate::agent::change::Change;

@@ -4,7 +4,7 @@
 
 use std::collections::BTreeSet;
 
-use homing_base::{Generation, Mono, NodeId};
+use homing_types::{Generation, Mono, NodeId};
 
 use super::Connections;
 use crate::agent::context::Context;

@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 use std::mem::take;
 use std::time::Duration;
 
-use homing_base::{Mono, NodeId};
+use homing_types::{Mono, NodeId};
 
 use super::queue::Urgency;
 use super::{Dialer, is_reached};

@@ -5,7 +5,7 @@
 
 use std::collections::BTreeMap;
 
-use homing_base::{Mono, NodeId, RelayRef};
+use homing_types::{Mono, NodeId, RelayRef};
 
 use super::Dialer;
 use crate::agent::change::Change;

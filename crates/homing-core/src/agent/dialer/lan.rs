@@ -5,10 +5,10 @@
 use std::collections::BTreeMap;
 use std::net::{IpAddr, SocketAddr};
 
-use homing_base::fleet::{FleetError, Membership};
-use homing_base::limits::{CLOCK_SKEW_MAX, DIRECT_ADDRESSES_MAX};
-use homing_base::rate::Bucket;
-use homing_base::{Certificate, Generation, Mono, NodeId, PublicKey, Record};
+use homing_types::fleet::{FleetError, Membership};
+use homing_types::limits::{CLOCK_SKEW_MAX, DIRECT_ADDRESSES_MAX};
+use homing_types::rate::Bucket;
+use homing_types::{Certificate, Generation, Mono, NodeId, PublicKey, Record};
 use tracing::debug;
 
 use super::{Dialer, SeedTarget};

@@ -4,8 +4,8 @@
 
 use std::net::SocketAddr;
 
-use homing_base::pointer::{Pointer, PointerKey};
-use homing_base::{NodeId, RelayRef};
+use homing_types::pointer::{Pointer, PointerKey};
+use homing_types::{NodeId, RelayRef};
 
 use super::{Dialer, SeedTarget};
 use crate::agent::change::Change;

@@ -16,8 +16,8 @@ mod queue;
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
-use homing_base::fleet::FleetId;
-use homing_base::{Mono, NodeId, RelayRef};
+use homing_types::fleet::FleetId;
+use homing_types::{Mono, NodeId, RelayRef};
 use tracing::debug;
 
 pub(super) use self::progress::{is_expected, is_joining, is_reached, is_unroutable};

@@ -1,6 +1,6 @@
 //! Says how far the dials have come: whether a goal is reached, is still to come, or has no route.
 
-use homing_base::NodeId;
+use homing_types::NodeId;
 
 use super::{Seed, SeedTarget, leads};
 use crate::agent::protocols::fleets;

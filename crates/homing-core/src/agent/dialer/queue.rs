@@ -5,7 +5,7 @@
 
 use std::collections::BTreeMap;
 
-use homing_base::Mono;
+use homing_types::Mono;
 
 use crate::deadlines::Deadlines;
 use crate::limits::{DIALS_BACKGROUND_MAX, DIALS_MAX};

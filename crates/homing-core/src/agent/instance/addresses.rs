@@ -2,7 +2,7 @@
 
 use std::net::SocketAddr;
 
-use homing_base::{Mono, NodeId};
+use homing_types::{Mono, NodeId};
 
 use super::Instance;
 use crate::agent::change::Change;

@@ -3,9 +3,9 @@
 mod addresses;
 mod standby;
 
-use homing_base::limits::{CARD_URL_BYTES_MAX, SERVICES_MAX};
-use homing_base::record::CardRef;
-use homing_base::{Generation, Mono, Rank, Record, Service, ServiceProtocols, StatementKind};
+use homing_types::limits::{CARD_URL_BYTES_MAX, SERVICES_MAX};
+use homing_types::record::CardRef;
+use homing_types::{Generation, Mono, Rank, Record, Service, ServiceProtocols, StatementKind};
 use tracing::{info, warn};
 
 use super::change::Change;
@@ -86,7 +86,7 @@ impl Instance {
     }
 
     /// Lists the relays that are connected.
-    pub(crate) fn relays(&self) -> &[homing_base::RelayRef] {
+    pub(crate) fn relays(&self) -> &[homing_types::RelayRef] {
         self.facts.as_ref().map_or(&[], |facts| &facts.relays)
     }
 }

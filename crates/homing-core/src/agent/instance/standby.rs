@@ -10,7 +10,7 @@
 //! later still wins. An instance does not resume after its successor withdrew the identity or
 //! restricted a peer, because it would restore what the owner has ended.
 
-use homing_base::{InstanceId, Mono};
+use homing_types::{InstanceId, Mono};
 use tracing::info;
 
 use super::Instance;

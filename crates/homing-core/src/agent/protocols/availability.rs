@@ -4,8 +4,8 @@
 use std::collections::{BTreeMap, VecDeque};
 use std::time::Duration;
 
-use homing_base::limits::SERVICES_MAX;
-use homing_base::{InstanceId, Mono, Name, NodeId, Now, Service};
+use homing_types::limits::SERVICES_MAX;
+use homing_types::{InstanceId, Mono, Name, NodeId, Now, Service};
 
 use super::Protocol;
 use crate::agent::change::Change;

@@ -9,7 +9,7 @@
 
 use std::mem::take;
 
-use homing_base::{Address, Mono, NodeId, Record};
+use homing_types::{Address, Mono, NodeId, Record};
 use tracing::debug;
 
 use super::dht::{self, Purpose};

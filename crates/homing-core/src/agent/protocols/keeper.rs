@@ -2,7 +2,7 @@
 //!
 //! It uses links instead of streams because a relay's node trusts nobody, and so admits no stream.
 
-use homing_base::{InstanceId, Mono, NodeId};
+use homing_types::{InstanceId, Mono, NodeId};
 
 use super::{Budget, Protocol};
 use crate::agent::change::Change;

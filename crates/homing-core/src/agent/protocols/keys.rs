@@ -10,8 +10,8 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use homing_base::limits::RECORDS_PER_MESSAGE_MAX;
-use homing_base::{Generation, Mono, NodeId};
+use homing_types::limits::RECORDS_PER_MESSAGE_MAX;
+use homing_types::{Generation, Mono, NodeId};
 
 use super::{Budget, Protocol};
 use crate::agent::change::Change;

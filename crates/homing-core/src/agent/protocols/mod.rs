@@ -17,7 +17,7 @@ pub(crate) mod references;
 pub(crate) mod registry;
 pub(crate) mod witness;
 
-use homing_base::{Mono, NodeId};
+use homing_types::{Mono, NodeId};
 
 use super::context::{Context, Effects, Part};
 use super::state::State;

@@ -2,7 +2,7 @@
 
 use std::net::IpAddr;
 
-use homing_base::{Mono, NodeId};
+use homing_types::{Mono, NodeId};
 
 use super::Protocol;
 use crate::agent::change::Change;

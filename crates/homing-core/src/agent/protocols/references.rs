@@ -8,7 +8,7 @@ use std::mem::take;
 use std::sync::Arc;
 use std::time::Duration;
 
-use homing_base::{Mono, NodeId, Record, Reference, Service};
+use homing_types::{Mono, NodeId, Record, Reference, Service};
 
 use super::dht::{self, Purpose};
 use super::{Budget, Protocol};

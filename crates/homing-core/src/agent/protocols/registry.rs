@@ -5,7 +5,7 @@
 
 use std::collections::BTreeSet;
 
-use homing_base::{InstanceId, Mono, NodeId};
+use homing_types::{InstanceId, Mono, NodeId};
 
 use super::{Budget, Protocol};
 use crate::agent::change::Change;

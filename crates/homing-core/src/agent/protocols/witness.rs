@@ -7,7 +7,7 @@
 use std::collections::BTreeMap;
 use std::mem::take;
 
-use homing_base::{Mono, NodeId};
+use homing_types::{Mono, NodeId};
 
 use super::Protocol;
 use crate::agent::change::Change;

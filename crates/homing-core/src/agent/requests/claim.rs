@@ -3,8 +3,8 @@
 
 use std::time::Duration;
 
-use homing_base::ticket::ShareSecret;
-use homing_base::{Mono, NodeId, Service};
+use homing_types::ticket::ShareSecret;
+use homing_types::{Mono, NodeId, Service};
 
 use super::{Requests, Stage};
 use crate::agent::change::Change;

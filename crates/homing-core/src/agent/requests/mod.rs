@@ -15,7 +15,7 @@ mod start;
 use std::collections::BTreeSet;
 use std::time::Duration;
 
-use homing_base::{Mono, NodeId};
+use homing_types::{Mono, NodeId};
 
 use super::change::Change;
 use super::context::{Context, Outcome, Part};

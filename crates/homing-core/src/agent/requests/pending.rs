@@ -2,7 +2,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use homing_base::{Mono, NodeId, Service};
+use homing_types::{Mono, NodeId, Service};
 
 use super::{Claim, Echoes};
 use crate::io::{Command, RequestId};

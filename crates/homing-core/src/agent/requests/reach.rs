@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use homing_base::{Mono, NodeId, Service};
+use homing_types::{Mono, NodeId, Service};
 
 use super::{Need, Requests};
 use crate::agent::authorization::Gate;

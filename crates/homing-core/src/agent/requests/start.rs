@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use homing_base::{Mono, NodeId, Record};
+use homing_types::{Mono, NodeId, Record};
 
 use super::{Echoes, PendingCommand, Requests, Stage};
 use crate::agent::access::Relation;

@@ -2,10 +2,10 @@
 
 use std::time::Duration;
 
-use homing_base::attestation::Requirement;
-use homing_base::permit::{CallLimits, GrantLimits};
-use homing_base::statement::{Deference, SignedStatement};
-use homing_base::{NodeId, Now, Scope, Seq, Service, StatementError, StatementKind, Wall};
+use homing_types::attestation::Requirement;
+use homing_types::permit::{CallLimits, GrantLimits};
+use homing_types::statement::{Deference, SignedStatement};
+use homing_types::{NodeId, Now, Scope, Seq, Service, StatementError, StatementKind, Wall};
 
 use super::options::Answers;
 use super::{GrantOptions, Statements};

@@ -6,8 +6,8 @@
 
 use std::collections::BTreeSet;
 
-use homing_base::NodeId;
-use homing_base::statement::SignedStatement;
+use homing_types::NodeId;
+use homing_types::statement::SignedStatement;
 use tracing::{info, warn};
 
 use super::Statements;

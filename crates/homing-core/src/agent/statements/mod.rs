@@ -15,8 +15,8 @@ mod succession;
 use std::collections::BTreeSet;
 use std::time::Duration;
 
-use homing_base::statement::SignedStatement;
-use homing_base::{Mono, NodeId, Seq, StatementError, StatementKind, Wall};
+use homing_types::statement::SignedStatement;
+use homing_types::{Mono, NodeId, Seq, StatementError, StatementKind, Wall};
 use tracing::{debug, info};
 
 use super::change::Change;

@@ -5,7 +5,7 @@
 
 use std::collections::BTreeSet;
 
-use homing_base::{NodeId, Now};
+use homing_types::{NodeId, Now};
 use tracing::warn;
 
 use super::Statements;

@@ -1,8 +1,8 @@
 //! The choices that wrap a handshake or an approval.
 
-use homing_base::permit::GrantLimits;
-use homing_base::statement::SignedStatement;
-use homing_base::{Scope, Service};
+use homing_types::permit::GrantLimits;
+use homing_types::statement::SignedStatement;
+use homing_types::{Scope, Service};
 
 use crate::io::{Command, Failure, PeerRef, TrustState};
 use crate::view::RequestView;

@@ -8,8 +8,8 @@
 
 use std::collections::BTreeMap;
 
-use homing_base::statement::SignedStatement;
-use homing_base::{Mono, NodeId, Now, Statement, StatementKind};
+use homing_types::statement::SignedStatement;
+use homing_types::{Mono, NodeId, Now, Statement, StatementKind};
 
 use super::Statements;
 use crate::agent::context::Context;

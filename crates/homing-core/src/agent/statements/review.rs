@@ -3,7 +3,7 @@
 use std::collections::BTreeSet;
 use std::mem::{replace, take};
 
-use homing_base::NodeId;
+use homing_types::NodeId;
 
 use super::Statements;
 use crate::agent::context::Context;

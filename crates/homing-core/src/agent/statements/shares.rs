@@ -6,9 +6,9 @@
 
 use std::collections::BTreeSet;
 
-use homing_base::statement::{Deference, SignedStatement};
-use homing_base::ticket::ShareSecret;
-use homing_base::{NodeId, Scope, Service, StatementError, StatementKind, Wall};
+use homing_types::statement::{Deference, SignedStatement};
+use homing_types::ticket::ShareSecret;
+use homing_types::{NodeId, Scope, Service, StatementError, StatementKind, Wall};
 
 use super::Statements;
 use super::commands::invalid;

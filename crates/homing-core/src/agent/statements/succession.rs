@@ -6,8 +6,8 @@
 //! | in its store, but that key was stolen | unconfirmed |
 //! | returned by a peer | unconfirmed, because an old key can leak at any time and backdate it |
 
-use homing_base::statement::SignedStatement;
-use homing_base::{NodeId, StatementKind};
+use homing_types::statement::SignedStatement;
+use homing_types::{NodeId, StatementKind};
 
 use super::Statements;
 use crate::agent::context::{Context, Outcome};

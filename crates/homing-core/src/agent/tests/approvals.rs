@@ -2,8 +2,8 @@
 
 use std::assert_matches;
 
-use homing_base::Scope;
-use homing_base::permit::{CallLimits, Filter, GrantLimits};
+use homing_types::Scope;
+use homing_types::permit::{CallLimits, Filter, GrantLimits};
 
 use super::world::*;
 use crate::io::*;

@@ -2,7 +2,7 @@
 
 use std::assert_matches;
 
-use homing_base::attestation::{Appraisal, Claims, EvidenceKind};
+use homing_types::attestation::{Appraisal, Claims, EvidenceKind};
 
 use super::world::*;
 use crate::audit::Hash;

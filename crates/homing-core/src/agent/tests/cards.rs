@@ -2,8 +2,8 @@
 
 use std::assert_matches;
 
-use homing_base::Scope;
-use homing_base::record::CardRef;
+use homing_types::Scope;
+use homing_types::record::CardRef;
 
 use super::world::*;
 use crate::io::*;

@@ -59,7 +59,7 @@ fn an_agent_unknown_to_neighbours_is_found_by_id_address_and_name() {
     assert!(found.replicas.is_some_and(|n| n > 0));
     let asked: Vec<Layer> = found.spent.iter().map(|(layer, _)| *layer).collect();
     assert_eq!(asked, [Layer::Local, Layer::Neighbours, Layer::Dht]);
-    let address = homing_base::Address::of(&id(12));
+    let address = homing_types::Address::of(&id(12));
     let found = resolved(&mut world, 10, PeerRef::Address(address));
     assert_eq!((found.record.node_id(), found.layer), (id(12), Layer::Dht));
     let found = resolved(&mut world, 10, name("agent-13"));
@@ -116,7 +116,7 @@ fn without_a_dht_nothing_is_said_about_it() {
     let asked = world.command(1, Command::DhtLookup { key, timeout: secs(1) });
     assert_matches!(asked, Err(Failure::Disabled { .. }));
     // DHT requests to it go unanswered.
-    let record = super::instances::record(9, 1, 1, homing_base::Wall(WALL + 30_000));
+    let record = super::instances::record(9, 1, 1, homing_types::Wall(WALL + 30_000));
     let link = world.stranger(1, instance(9, 1, 1));
     world.inject(1, link, super::instances::hello(&record));
     world.inject(1, link, ping_message(7));
@@ -446,7 +446,7 @@ fn references_are_renewed_and_stored_again_after_steps_of_the_wall_clock() {
     let mut world = World::new();
     chain(&mut world, &[1, 2, 3]);
     let keys = [("short", Some(secs(DAY))), ("lasting", None)].map(|(name, lifetime)| {
-        let (name, value): (homing_base::ReferenceName, _) = (name.parse().unwrap(), "/a".into());
+        let (name, value): (homing_types::ReferenceName, _) = (name.parse().unwrap(), "/a".into());
         let key = ReferenceKey::Bound { owner: id(1), name: name.clone() };
         let publish = ReferenceCommand::Publish { name, value, lifetime, ttl: None, keepers: None };
         world.command(1, Command::Reference(publish)).unwrap();

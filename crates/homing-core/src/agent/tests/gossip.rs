@@ -5,7 +5,7 @@ use std::assert_matches;
 use super::world::*;
 use crate::io::*;
 use crate::message::Message;
-use homing_base::{AgentRecord, InstanceId, Record, Seq};
+use homing_types::{AgentRecord, InstanceId, Record, Seq};
 
 /// Starts a chain of public agents, each seeded with the previous one.
 fn line(world: &mut World, members: &[u8]) {

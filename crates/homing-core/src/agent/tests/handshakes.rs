@@ -5,7 +5,7 @@ use std::assert_matches;
 use super::world::*;
 use crate::io::*;
 use crate::message::{EchoReply, Message, Refusal, TrustSync};
-use homing_base::{Seq, Statement, StatementKind, Wall};
+use homing_types::{Seq, Statement, StatementKind, Wall};
 
 use TrustState::{Expired, Mutual, None as Nothing, Pending, RejectedByPeer, RejectedByUs};
 use TrustState::{Requested, RevokedByPeer, RevokedByUs};
@@ -129,7 +129,7 @@ fn a_rejected_or_revoked_peer_may_ask_again() {
 
 #[test]
 fn approve_takes_an_address_a_name_or_a_prefix() {
-    let address = PeerRef::Address(homing_base::Address::of(&id(1)));
+    let address = PeerRef::Address(homing_types::Address::of(&id(1)));
     let prefix = name(&id(1).to_string()[..8]);
     for peer in [address, name("agent-1"), prefix] {
         let mut world = World::pair();
@@ -277,7 +277,7 @@ fn a_scope_covers_what_it_names_and_nothing_else() {
     let mut world = World::pair();
     world.command(1, handshake(2)).unwrap();
     world.run_for(millis(100));
-    let (mcp, ssh): (homing_base::Service, homing_base::Service) =
+    let (mcp, ssh): (homing_types::Service, homing_types::Service) =
         ("mcp".parse().unwrap(), "ssh".parse().unwrap());
     let peer = PeerRef::NodeId(id(1));
     let services = Some(vec![mcp.clone()]);
@@ -320,11 +320,11 @@ fn requests_beyond_the_bound_are_refused_and_the_old_ones_stay() {
     let mut world = World::pair();
     let mut trust = crate::trust::Trust::default();
     let now = world.clock(1);
-    let mut keys: Vec<homing_base::IdentityKey> = Vec::new();
+    let mut keys: Vec<homing_types::IdentityKey> = Vec::new();
     for n in 0..=crate::limits::PENDING_MAX {
         let mut seed = [200; 32];
         seed[..8].copy_from_slice(&(n as u64).to_be_bytes());
-        keys.push(homing_base::IdentityKey::from_seed(seed));
+        keys.push(homing_types::IdentityKey::from_seed(seed));
     }
     let mut refused = 0;
     for key in &keys {
@@ -359,7 +359,7 @@ fn sample(to: u8) -> Statement {
 fn a_stranger_may_ask_for_trust_and_for_nothing_else() {
     let mut world = World::pair();
     let link = world.stranger(1, instance(5, 1, 1));
-    let record = homing_base::AgentRecord::new(
+    let record = homing_types::AgentRecord::new(
         key(5).public(),
         instance(5, 1, 1),
         Seq(WALL),

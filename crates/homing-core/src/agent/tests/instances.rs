@@ -5,7 +5,7 @@ use std::assert_matches;
 use super::world::*;
 use crate::io::*;
 use crate::message::{ByeReason, Hello, Message};
-use homing_base::{AgentRecord, Record, Seq, Wall};
+use homing_types::{AgentRecord, Record, Seq, Wall};
 
 pub(super) fn record(n: u8, run: u64, sequence: u64, issued: Wall) -> Record {
     AgentRecord::new(key(n).public(), instance(n, run, 1), Seq(sequence), issued)

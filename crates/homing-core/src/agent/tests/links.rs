@@ -7,7 +7,7 @@ use super::world::*;
 use crate::io::*;
 use crate::limits::{LINKS_PER_PEER_MAX, LINKS_UNPROVEN_MAX, MESSAGES_BURST};
 use crate::message::{ByeReason, Message};
-use homing_base::Service;
+use homing_types::Service;
 
 #[test]
 fn crossing_dials_end_in_one_link_on_both_sides() {

@@ -6,7 +6,7 @@ use super::instances::record;
 use super::world::*;
 use crate::io::*;
 use crate::message::{LookupKey, LookupRequest, Message};
-use homing_base::{AgentRecord, Record, Seq, Wall};
+use homing_types::{AgentRecord, Record, Seq, Wall};
 
 fn named(n: u8, run: u64, claimed: &str, wall: Wall) -> Record {
     let mut record = AgentRecord::new(key(n).public(), instance(n, run, 1), Seq(wall.0), wall);
@@ -41,7 +41,7 @@ fn an_unknown_name_is_asked_of_neighbours_and_pinned() {
 #[test]
 fn an_address_is_found_like_a_node_id() {
     let mut world = World::fleet(&[1, 2]);
-    let address = homing_base::Address::of(&id(2));
+    let address = homing_types::Address::of(&id(2));
     let found = world.command(1, resolve(PeerRef::Address(address)));
     assert_matches!(found, Ok(Answer::Resolved(r)) if r.record.node_id() == id(2));
 }

@@ -2,7 +2,7 @@
 
 use std::assert_matches;
 
-use homing_base::{AgentRecord, Mono, Seq};
+use homing_types::{AgentRecord, Mono, Seq};
 
 use super::world::*;
 use crate::agent::overload;

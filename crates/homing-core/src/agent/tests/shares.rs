@@ -2,8 +2,8 @@
 
 use std::collections::BTreeMap;
 
-use homing_base::permit::CallLimits;
-use homing_base::ticket::ShareSecret;
+use homing_types::permit::CallLimits;
+use homing_types::ticket::ShareSecret;
 use rand_chacha::ChaCha8Rng;
 use rand_core::{Rng, SeedableRng};
 

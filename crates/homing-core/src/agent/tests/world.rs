@@ -5,8 +5,8 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::net::SocketAddr;
 use std::time::Duration;
 
-use homing_base::root::{Predecessor, RootKey};
-use homing_base::{IdentityKey, InstanceId, Mono, NodeId, Now, RelayRef, Wall};
+use homing_types::root::{Predecessor, RootKey};
+use homing_types::{IdentityKey, InstanceId, Mono, NodeId, Now, RelayRef, Wall};
 
 use crate::Agent;
 use crate::audit::witness::WitnessWrite;
@@ -187,7 +187,7 @@ impl World {
 
     /// Gives a node a new key and no store, as a host does that knows of no earlier key. Returns
     /// the epoch that the new key lacks.
-    pub(super) fn issue_elsewhere(&mut self, n: u8) -> homing_base::Generation {
+    pub(super) fn issue_elsewhere(&mut self, n: u8) -> homing_types::Generation {
         self.kill(n);
         self.disks.remove(&n);
         let old = self.keys.remove(&n).unwrap();

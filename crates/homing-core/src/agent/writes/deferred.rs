@@ -7,8 +7,8 @@
 
 use std::time::Duration;
 
-use homing_base::Mono;
-use homing_base::backoff::Backoff;
+use homing_types::Mono;
+use homing_types::backoff::Backoff;
 
 use crate::{Batch, Write};
 
@@ -62,7 +62,7 @@ impl DeferredWrite {
 
 #[cfg(test)]
 mod tests {
-    use homing_base::{NodeId, Wall};
+    use homing_types::{NodeId, Wall};
 
     use super::*;
 

@@ -6,7 +6,7 @@
 
 use std::collections::BTreeMap;
 
-use homing_base::{MessageId, NodeId, Record, cbor};
+use homing_types::{MessageId, NodeId, Record, cbor};
 
 use crate::fleets::wire::{Exchange, FleetMessage};
 use crate::io::{FleetCommand, LinkId, MessageCommand, MessageEvent, MessageWrite, ReferenceWrite};

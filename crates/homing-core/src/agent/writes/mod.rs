@@ -18,7 +18,7 @@ mod tests;
 use std::collections::{BTreeMap, VecDeque};
 use std::time::Duration;
 
-use homing_base::{Mono, Wall};
+use homing_types::{Mono, Wall};
 
 use crate::audit::Fact;
 use crate::io::{RequestId, StorageFault};

@@ -1,8 +1,8 @@
 use std::assert_matches;
 use std::time::Duration;
 
-use homing_base::statement::SignedStatement;
-use homing_base::{
+use homing_types::statement::SignedStatement;
+use homing_types::{
     AgentRecord, IdentityKey, InstanceId, NodeId, Now, Record, Seq, Statement, StatementKind,
 };
 

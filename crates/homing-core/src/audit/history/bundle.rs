@@ -6,8 +6,8 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use data_encoding::BASE64;
-use homing_base::derived::Delegation;
-use homing_base::{Generation, IdentityKey, NodeId, Signature, Wall, cbor};
+use homing_types::derived::Delegation;
+use homing_types::{Generation, IdentityKey, NodeId, Signature, Wall, cbor};
 use serde::{Deserialize, Serialize};
 
 use super::evidence::{HistoryError, LogEvidence, VerifiedLog, decode};

@@ -5,7 +5,7 @@
 use std::collections::BTreeMap;
 
 use data_encoding::BASE64;
-use homing_base::{Generation, NodeId, Wall};
+use homing_types::{Generation, NodeId, Wall};
 use minicbor::{Decode, Encode};
 use serde::{Deserialize, Serialize};
 

@@ -9,8 +9,8 @@
 //! ```
 //! A link after a takeover differs only in having a key, which older versions ignore.
 
-use homing_base::Wall;
-use homing_base::derived::DerivedPublic;
+use homing_types::Wall;
+use homing_types::derived::DerivedPublic;
 
 use crate::audit::checkpoint::decimal;
 use crate::audit::entry::KeyEvent;

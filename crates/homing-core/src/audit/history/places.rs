@@ -2,7 +2,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use homing_base::{Generation, NodeId, Wall};
+use homing_types::{Generation, NodeId, Wall};
 
 use super::evidence::{LogEvidence, VerifiedLog};
 use super::mark::{Link, Mark};

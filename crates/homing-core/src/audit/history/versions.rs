@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use homing_base::Wall;
+use homing_types::Wall;
 use minicbor::Encode;
 use serde::{Deserialize, Serialize};
 

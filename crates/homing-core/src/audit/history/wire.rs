@@ -6,8 +6,8 @@
 //! 1 (request) or 2 (reply) | number u64 BE | deterministic CBOR
 //! ```
 
-use homing_base::limits::MESSAGE_BYTES_MAX;
-use homing_base::{NodeId, PublicKey, Wall, cbor};
+use homing_types::limits::MESSAGE_BYTES_MAX;
+use homing_types::{NodeId, PublicKey, Wall, cbor};
 use minicbor::bytes::ByteVec;
 use minicbor::{Decode, Encode};
 

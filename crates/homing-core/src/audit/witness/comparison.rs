@@ -9,7 +9,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
-use homing_base::{NodeId, Now};
+use homing_types::{NodeId, Now};
 
 use super::super::limits::{FANOUT, HEADS_PER_ROUND_MAX, LOGS_WITNESSED_MAX};
 use super::super::tree::Hash;

@@ -3,7 +3,7 @@
 //! The checks follow C2SP tlog-witness. Over the mesh only the owner may submit; at a registry
 //! anyone may.
 
-use homing_base::{Generation, NodeId, Now};
+use homing_types::{Generation, NodeId, Now};
 
 use super::super::checkpoint::{Checkpoint, Cosignature};
 use super::super::limits::{FORKS_MAX, LOGS_PER_OWNER_MAX, LOGS_WITNESSED_MAX, PROOF_HASHES_MAX};

@@ -1,7 +1,7 @@
 //! What an agent is a member under, for each token, stored state and word from the relay.
 
-use homing_base::fleet::{Body, FleetId, Terms};
-use homing_base::{IdentityKey, PublicKey};
+use homing_types::fleet::{Body, FleetId, Terms};
+use homing_types::{IdentityKey, PublicKey};
 
 use super::*;
 

@@ -1,7 +1,7 @@
 //! Which announcements change the pin that a member uses.
 
-use homing_base::fleet::Body;
-use homing_base::{IdentityKey, Mono, Wall};
+use homing_types::fleet::Body;
+use homing_types::{IdentityKey, Mono, Wall};
 
 use super::*;
 

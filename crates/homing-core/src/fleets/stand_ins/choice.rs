@@ -9,8 +9,8 @@ use std::cmp::Reverse;
 use std::collections::BTreeMap;
 use std::net::{IpAddr, SocketAddr};
 
-use homing_base::ip::is_public;
-use homing_base::{NodeId, Wall};
+use homing_types::ip::is_public;
+use homing_types::{NodeId, Wall};
 
 use crate::fleets::limits::{MEMBERS_PER_STAND_IN, STAND_INS_MAX, STAND_INS_MIN};
 use crate::fleets::wire::Addresses;

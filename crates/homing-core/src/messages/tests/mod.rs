@@ -7,8 +7,8 @@ use std::assert_matches;
 use std::collections::VecDeque;
 use std::time::Duration;
 
-use homing_base::cbor;
-use homing_base::{InstanceId, Mono, NodeId, Now, Wall};
+use homing_types::cbor;
+use homing_types::{InstanceId, Mono, NodeId, Now, Wall};
 
 use super::limits::*;
 use super::*;

@@ -192,7 +192,7 @@ fn gossip_messages_have_pinned_bytes_and_bounded_sizes() {
     assert_eq!(wire::Have::of(&crowd).items(), None);
     assert_eq!(wire::Pull::of(&vec![7; limits::PULL_MAX + 1]).prefixes(), None);
     let long = ReferenceMessage::Update(wire::Update {
-        reference: vec![0; homing_base::limits::REFERENCE_BYTES_MAX + 1].into(),
+        reference: vec![0; homing_types::limits::REFERENCE_BYTES_MAX + 1].into(),
     });
     assert!(wire::decode(&wire::encode(&long)).is_err());
 }
@@ -205,10 +205,10 @@ fn an_owner_follows_its_delegate_and_nobody_else() {
     let first = view(&owner, at(0)).reference.unwrap();
     // The delegate has this reference's key, and no other.
     let signed = |key: &IdentityKey, value: &str| {
-        let content = homing_base::ipns::IpnsContent {
+        let content = homing_types::ipns::IpnsContent {
             value: value.into(),
             sequence: first.record.sequence + 1,
-            validity: homing_base::ipns::validity_text(first.record.ends()),
+            validity: homing_types::ipns::validity_text(first.record.ends()),
             ttl: limits::TTL_DEFAULT,
         };
         Reference { record: content.sign(key).unwrap(), binding: first.binding.clone() }
@@ -238,10 +238,10 @@ fn an_owner_hears_of_its_delegate_from_the_dht_and_publishes_above_it() {
     let mut owner = new(1);
     owner.command(at(0), publish("/a", &[])).unwrap();
     let first = view(&owner, at(0)).reference.unwrap();
-    let content = homing_base::ipns::IpnsContent {
+    let content = homing_types::ipns::IpnsContent {
         value: "/b".into(),
         sequence: first.record.sequence + 7,
-        validity: homing_base::ipns::validity_text(first.record.ends()),
+        validity: homing_types::ipns::validity_text(first.record.ends()),
         ttl: limits::TTL_DEFAULT,
     };
     let record = content.sign(&name().derive_key(&key(1), 0)).unwrap();

@@ -1,6 +1,6 @@
 //! Bare IPNS records from a delegate update the reference under both of its names.
 
-use homing_base::ipns::{IpnsContent, validity_text};
+use homing_types::ipns::{IpnsContent, validity_text};
 
 use super::*;
 

@@ -7,8 +7,8 @@ mod restores;
 
 use std::assert_matches;
 
-use homing_base::reference::Binding;
-use homing_base::{IdentityKey, ReferenceName, Seq};
+use homing_types::reference::Binding;
+use homing_types::{IdentityKey, ReferenceName, Seq};
 
 use super::*;
 use crate::io::{OwnReference, ReferenceKey};
@@ -475,7 +475,7 @@ fn a_stranger_s_binding_is_not_handed_out_for_an_ipns_name() {
 fn whatever_can_be_published_can_be_logged() {
     use crate::audit::entry::{Fact, ReferenceUpdate};
     use crate::audit::{Hash, limits::ENTRY_BYTES_MAX};
-    use homing_base::limits::IPNS_VALUE_BYTES_MAX;
+    use homing_types::limits::IPNS_VALUE_BYTES_MAX;
     let mut owner = new(1);
     let long = |c: char| format!("/{}", c.to_string().repeat(IPNS_VALUE_BYTES_MAX - 1));
     owner.command(at(0), publish(&long('a'), &[])).unwrap();
@@ -494,7 +494,7 @@ fn whatever_can_be_published_can_be_logged() {
     };
     let fact = Fact::Reference(update);
     assert_eq!(fact.check(), Ok(()));
-    assert!(homing_base::cbor::encode(&fact).len() + 512 < ENTRY_BYTES_MAX);
+    assert!(homing_types::cbor::encode(&fact).len() + 512 < ENTRY_BYTES_MAX);
     // And what cannot be logged cannot be published.
     for bad in ["/a\nb".to_owned(), long('c') + "c"] {
         assert_matches!(owner.command(at(0), publish(&bad, &[])), Err(Failure::Invalid(_)));

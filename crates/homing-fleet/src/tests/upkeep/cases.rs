@@ -1,6 +1,6 @@
 //! Short histories in which a host could be locked out, or a change lost.
 
-use homing_base::fleet::FleetError;
+use homing_types::fleet::FleetError;
 
 use super::*;
 

@@ -18,8 +18,8 @@ use homing_api::fleet_admin::{CloseInvitation, CompactFleet, ExtendInvitation, R
 use homing_api::fleet_upkeep::AssignMember;
 use homing_api::fleets::{CreateFleet, FleetChange, SetPolicy};
 use homing_api::{ApiError, Code};
-use homing_base::fleet::{FleetId, Token};
-use homing_base::{Name, PublicKey};
+use homing_types::fleet::{FleetId, Token};
+use homing_types::{Name, PublicKey};
 use tempfile::TempDir;
 
 use super::world::{self, RELAY, key};

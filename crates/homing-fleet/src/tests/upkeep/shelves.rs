@@ -3,13 +3,13 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-use homing_base::{NodeId, Now, ReferenceName};
 use homing_core::Answer;
 use homing_core::io::{
     ReferenceCommand, ReferenceKey, ReferenceSettings, RequestId, StoredReferences,
 };
 use homing_core::references::wire::ReferenceMessage;
 use homing_core::references::{PeerRole, References, ReferencesInput, ReferencesOutput};
+use homing_types::{NodeId, Now, ReferenceName};
 use sha2::{Digest, Sha256};
 
 use crate::tests::world::{self, RELAY, key};

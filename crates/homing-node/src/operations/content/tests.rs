@@ -8,11 +8,11 @@ use bao_tree::io::sync::CreateOutboard;
 use homing_api::documents::AddContentRequest;
 use homing_api::documents::{ApproveRequest, FetchRequest, Fetched, HandshakeRequest};
 use homing_api::{ApiError, Code};
-use homing_base::ContentId;
+use homing_content::content::tree::{Tree, groups};
+use homing_content::content::wire::{Reply, Request, read_frame, write_frame};
 use homing_streams::streams::Stream;
 use homing_testing::{WAIT_LIMIT, until_async};
-use homing_transfer::content::tree::{Tree, groups};
-use homing_transfer::content::wire::{Reply, Request, read_frame, write_frame};
+use homing_types::ContentId;
 use tempfile::TempDir;
 use tokio::io::AsyncWriteExt;
 

@@ -1,9 +1,9 @@
 //! Checks a call between two other agents, from what their fleet knows.
 
 use homing_api::ApiError;
-use homing_base::{Name, NodeId};
 use homing_core::access::Basis;
 use homing_core::io::{ReplicaHealth, RosterEntry};
+use homing_types::{Name, NodeId};
 
 use super::own::both_members;
 use super::request::EXPOSURE_UNKNOWN;

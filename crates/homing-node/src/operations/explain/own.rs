@@ -1,15 +1,15 @@
 //! Checks a call of which this agent is the caller, the host or both.
 
 use homing_api::{ApiError, Code};
-use homing_base::Name;
-use homing_base::attestation::printable;
-use homing_base::permit::Permit;
 use homing_core::Failure;
 use homing_core::access::{Decision, Relation, Verdict};
-use homing_proxy::readiness::{self, Readiness};
+use homing_expose::readiness::{self, Readiness};
 use homing_streams::reports::{self, Reply};
 use homing_streams::service_list;
 use homing_streams::streams::Stream;
+use homing_types::Name;
+use homing_types::attestation::printable;
+use homing_types::permit::Permit;
 
 use super::steps::{Case, Finding, Step, Steps};
 use crate::node::{Node, Shared};
@@ -106,7 +106,7 @@ impl Node {
         let service = &case.service;
         let is_listable = !service.is_reserved()
             && !service.is_console()
-            && service.as_str() != homing_base::Service::PING;
+            && service.as_str() != homing_types::Service::PING;
         if is_listable
             && let Ok(card) = self.shared.dialer.open_card(to.id).await
             && let Some(services) = service_list::fetch(card, service).await

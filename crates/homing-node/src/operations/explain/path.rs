@@ -2,11 +2,11 @@
 
 use futures_util::future::join_all;
 use homing_api::{ApiError, Code, words};
-use homing_base::{NodeId, RelayRef};
 use homing_control::network_health::RELAY_FAULTS;
 use homing_control::problem;
 use homing_home::health::advice;
 use homing_transport::{paths, relay_node};
+use homing_types::{NodeId, RelayRef};
 
 use super::steps::{End, Finding};
 use crate::node::Node;

@@ -4,13 +4,13 @@ use std::time::Duration;
 
 use homing_api::documents::{PolicyVerdict, TestPolicy};
 use homing_api::{ApiError, words};
-use homing_base::{NodeId, Service};
 use homing_control::agent::peer_ref;
 use homing_control::events::state_of;
 use homing_core::access::{Basis, Decision, GRANT_RULE, Relation};
 use homing_core::io::TrustState;
-use homing_proxy::readiness::{self, Readiness, Ruling};
+use homing_expose::readiness::{self, Readiness, Ruling};
 use homing_streams::reports::{self, Reply};
+use homing_types::{NodeId, Service};
 use tokio::time::timeout;
 
 use super::request::{self, EXPOSURE_UNKNOWN, Request};

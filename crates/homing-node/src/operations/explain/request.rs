@@ -2,9 +2,9 @@
 
 use homing_api::explain::ExplainRequest;
 use homing_api::{ApiError, Code};
-use homing_base::attestation::printable;
-use homing_base::permit::{Backend, Clause, ExampleRequest, McpAsk, Permit};
-use homing_proxy::readiness::Ruling;
+use homing_expose::readiness::Ruling;
+use homing_types::attestation::printable;
+use homing_types::permit::{Backend, Clause, ExampleRequest, McpAsk, Permit};
 
 /// What an agent that is neither end of a call has to add to an allowance.
 pub(super) const EXPOSURE_UNKNOWN: &str =

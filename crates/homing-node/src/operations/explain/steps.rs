@@ -5,12 +5,12 @@ use std::collections::BTreeMap;
 use homing_api::explain::{ExplainedStep, Explanation, StepState};
 use homing_api::hint::shell_quote;
 use homing_api::{ApiError, Code, HOMING};
-use homing_base::attestation::printable;
-use homing_base::fleet::Reason;
-use homing_base::permit::{Clause, Permit, plain_path};
-use homing_base::{NodeId, Scope, Service};
 use homing_core::access::Basis;
-use homing_proxy::readiness::{Ruling, SpentRate};
+use homing_expose::readiness::{Ruling, SpentRate};
+use homing_types::attestation::printable;
+use homing_types::fleet::Reason;
+use homing_types::permit::{Clause, Permit, plain_path};
+use homing_types::{NodeId, Scope, Service};
 
 use super::request::{self, Request};
 
@@ -303,8 +303,8 @@ impl Case {
 #[cfg(test)]
 mod tests {
     use homing_api::explain::ExplainRequest;
-    use homing_base::Scope;
-    use homing_base::permit::Filter;
+    use homing_types::Scope;
+    use homing_types::permit::Filter;
 
     use super::*;
 

@@ -4,11 +4,11 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use homing_api::documents::PolicyVerdict;
 use homing_api::{ApiError, Code, HOMING};
-use homing_base::fleet::TagRef;
-use homing_base::permit::Permit;
-use homing_base::{NodeId, Service};
 use homing_core::access::{Decision, Relation};
 use homing_core::io::{PeerRef, RosterEntry, TrustState};
+use homing_types::fleet::TagRef;
+use homing_types::permit::Permit;
+use homing_types::{NodeId, Service};
 
 use super::request::Request;
 use super::steps::{End, Finding};

@@ -3,8 +3,8 @@
 use std::net::IpAddr;
 
 use data_encoding::HEXLOWER;
-use homing_base::NodeId;
-use homing_base::record::CardRef;
+use homing_types::NodeId;
+use homing_types::record::CardRef;
 
 use crate::cards::limits::REDIRECTS_MAX;
 use crate::cards::target::TargetError;

@@ -20,8 +20,8 @@ use std::time::{Duration, Instant};
 
 use futures_util::FutureExt;
 use futures_util::future::{BoxFuture, Shared};
-use homing_base::record::CardRef;
-use homing_base::{NodeId, Record};
+use homing_types::record::CardRef;
+use homing_types::{NodeId, Record};
 use hyper::StatusCode;
 use hyper::header;
 use parking_lot::{Mutex, MutexGuard};

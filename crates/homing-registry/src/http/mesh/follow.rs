@@ -5,7 +5,7 @@ use std::sync::atomic::{AtomicU64, Ordering};
 
 use futures_util::future::join_all;
 use futures_util::stream::{FuturesUnordered, StreamExt};
-use homing_base::{IpnsName, IpnsRecord, NodeId, Record, UnverifiedRecord};
+use homing_types::{IpnsName, IpnsRecord, NodeId, Record, UnverifiedRecord};
 use tracing::{debug, info, warn};
 
 use super::ask;

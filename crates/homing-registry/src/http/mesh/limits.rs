@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use homing_base::limits::{IPNS_BYTES_MAX, MESSAGE_BYTES_MAX};
+use homing_types::limits::{IPNS_BYTES_MAX, MESSAGE_BYTES_MAX};
 
 /// The linked registries that are followed at once.
 pub(super) const FOLLOWED_MAX: usize = 32;

@@ -17,7 +17,7 @@ use std::collections::{BTreeMap, BTreeSet, HashSet};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 
-use homing_base::{Address, NodeId};
+use homing_types::{Address, NodeId};
 use parking_lot::Mutex;
 use tokio::sync::{Semaphore, oneshot, watch};
 

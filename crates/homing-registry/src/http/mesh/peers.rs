@@ -4,7 +4,7 @@ use std::collections::{BTreeSet, HashMap};
 use std::sync::Arc;
 use std::sync::atomic::AtomicU64;
 
-use homing_base::{InstanceId, NodeId};
+use homing_types::{InstanceId, NodeId};
 use tokio::task::{AbortHandle, JoinSet};
 
 use super::follow;

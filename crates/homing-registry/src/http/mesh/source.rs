@@ -4,7 +4,7 @@ use axum::body::Body;
 use axum::extract::State;
 use axum::http::{HeaderMap, header};
 use axum::response::IntoResponse;
-use homing_base::NodeId;
+use homing_types::NodeId;
 
 use super::MEDIA;
 use super::limits::{HOLD_TIME, ITEMS_MAX, PART_BYTES};

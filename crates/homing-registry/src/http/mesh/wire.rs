@@ -1,8 +1,8 @@
 //! The messages between registries (`spec/10-registry.md`, "The mesh").
 
-use homing_base::cbor::{self, CborError};
-use homing_base::limits::MESSAGE_BYTES_MAX;
-use homing_base::{NodeId, PublicKey};
+use homing_types::cbor::{self, CborError};
+use homing_types::limits::MESSAGE_BYTES_MAX;
+use homing_types::{NodeId, PublicKey};
 use minicbor::bytes::ByteVec;
 use minicbor::{Decode, Encode};
 

@@ -9,7 +9,7 @@
 use std::borrow::Cow;
 use std::ops::Bound;
 
-use homing_base::Now;
+use homing_types::Now;
 
 use super::lists::{self, Cursor, PLAIN, Posting};
 use super::{Index, Slot};

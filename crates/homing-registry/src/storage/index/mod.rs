@@ -10,7 +10,7 @@ mod lists;
 
 use std::collections::BTreeSet;
 
-use homing_base::{NodeId, Wall};
+use homing_types::{NodeId, Wall};
 
 use self::lists::{Lists, PLAIN, POSITION_BITS};
 use super::terms::{Term, Terms};

@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use homing_base::{Mono, Now, Wall};
+use homing_types::{Mono, Now, Wall};
 use rand_chacha::ChaCha8Rng;
 use rand_core::{Rng, SeedableRng};
 

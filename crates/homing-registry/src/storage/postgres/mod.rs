@@ -18,7 +18,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use async_trait::async_trait;
-use homing_base::{Address, IpnsName, IpnsRecord, Name, NodeId, Now, Wall};
+use homing_types::{Address, IpnsName, IpnsRecord, Name, NodeId, Now, Wall};
 use sqlx::postgres::{PgArguments, PgConnectOptions, PgPoolOptions, PgRow, PgSslMode};
 use sqlx::{AssertSqlSafe, PgPool, Postgres, SqlSafeStr};
 

@@ -12,7 +12,7 @@ use std::sync::mpsc::{Receiver, Sender, channel};
 use std::sync::{Arc, OnceLock, RwLock, RwLockReadGuard};
 use std::thread::JoinHandle;
 
-use homing_base::NodeId;
+use homing_types::NodeId;
 use parking_lot::Mutex;
 use rusqlite::Connection;
 

@@ -18,7 +18,7 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
 use async_trait::async_trait;
-use homing_base::{Address, IpnsName, IpnsRecord, Name, NodeId, Now, Wall};
+use homing_types::{Address, IpnsName, IpnsRecord, Name, NodeId, Now, Wall};
 use parking_lot::{Mutex, RwLock};
 use rusqlite::{Connection, ErrorCode};
 use tokio::sync::Semaphore;

@@ -1,6 +1,6 @@
 //! Runs blocking queries, and checks a file's integrity.
 
-use homing_base::Now;
+use homing_types::Now;
 use rusqlite::types::Assign;
 use rusqlite::{Connection, OptionalExtension, Params, ToSql};
 

@@ -2,7 +2,7 @@
 //!
 //! Rows change immediately and the index after the commit.
 
-use homing_base::{IpnsRecord, NodeId, Wall};
+use homing_types::{IpnsRecord, NodeId, Wall};
 use rusqlite::{Connection, OptionalExtension, Params, params};
 
 use super::query::all;

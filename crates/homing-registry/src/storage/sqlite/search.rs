@@ -2,7 +2,7 @@
 //!
 //! The index is updated after each commit, so rows deleted or withdrawn in between are skipped.
 
-use homing_base::Now;
+use homing_types::Now;
 use rusqlite::Connection;
 
 use super::{SharedIndex, query};

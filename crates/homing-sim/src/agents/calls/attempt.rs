@@ -2,11 +2,11 @@
 
 use std::time::Duration;
 
-use homing_base::{InstanceId, Mono};
 use homing_core::io::{DialTarget, FleetCause, PeerRef};
 use homing_core::replicas::OpenCall;
 use homing_core::{Answer, Command, Failure};
 use homing_retry::{Attempt, Evidence, Setback, judge};
+use homing_types::{InstanceId, Mono};
 
 use super::CallIx;
 use super::streams::StreamIx;

@@ -8,8 +8,8 @@
 
 use std::time::Duration;
 
-use homing_base::Mono;
-use homing_base::fleet::{FleetId, NoticeId};
+use homing_types::Mono;
+use homing_types::fleet::{FleetId, NoticeId};
 use serde::Serialize;
 
 use super::CallIx;

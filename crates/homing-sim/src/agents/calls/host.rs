@@ -2,10 +2,10 @@
 
 use std::time::Duration;
 
-use homing_base::permit::{Ask, Permit};
-use homing_base::{Mono, NodeId};
 use homing_core::{Command, Failure};
 use homing_retry::{Fate, Setback};
+use homing_types::permit::{Ask, Permit};
+use homing_types::{Mono, NodeId};
 
 use super::CallIx;
 use super::streams::{Reply, StreamIx};

@@ -17,10 +17,10 @@ mod streams;
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
-use homing_base::{InstanceId, Mono, NodeId};
 use homing_core::io::PeerRef;
 use homing_core::replicas::{OpenCall, Outcome};
 use homing_retry::{Call, CallLimit, Fate, Loss, Recipient, Setback, Verdict};
+use homing_types::{InstanceId, Mono, NodeId};
 
 use super::mesh::{Canary, Mesh};
 use super::run::{AgentIx, RunIx};

@@ -2,11 +2,11 @@
 
 use std::time::Duration;
 
-use homing_base::{Mono, NodeId};
 use homing_core::io::PeerRef;
 use homing_core::replicas::{Admission, Chooser, OpenCall, Outcome};
 use homing_core::{Answer, Command};
 use homing_retry::{Attempt, Fate, Setback};
+use homing_types::{Mono, NodeId};
 
 use super::CallIx;
 use super::attempt::{CORE_AHEAD, DialIx, Failed};

@@ -3,11 +3,11 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
-use homing_base::permit::Permit;
-use homing_base::{Mono, NodeId};
 use homing_core::Command;
 use homing_core::io::{FleetCommand, LinkId};
 use homing_retry::{Fate, Setback};
+use homing_types::permit::Permit;
+use homing_types::{Mono, NodeId};
 
 use super::CallIx;
 use super::attempt::{DialIx, Failed};

@@ -2,9 +2,9 @@
 
 use std::time::Duration;
 
-use homing_base::{Mono, NodeId, Seq};
 use homing_dht::contact::id_prefix;
 use homing_dht::{DhtCommand, Mode};
+use homing_types::{Mono, NodeId, Seq};
 
 use super::{Event, Network, Node, Op};
 use crate::dht::adversary::Role;

@@ -9,9 +9,9 @@ mod workload;
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-use homing_base::{Mono, NodeId, Now, Seq, Wall};
 use homing_core::limits::DHT_LINK_IDLE;
 use homing_dht::{Class, Mode};
+use homing_types::{Mono, NodeId, Now, Seq, Wall};
 
 use super::adversary::{LIE_CONTACTS, Liar, Role};
 use super::clusters::Regions;

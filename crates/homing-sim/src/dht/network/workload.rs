@@ -2,8 +2,8 @@
 
 use std::time::Duration;
 
-use homing_base::{Mono, Name, NodeId, Seq};
 use homing_dht::{Class, CommandId, DhtCommand, Outcome, Report, Slot, Value};
+use homing_types::{Mono, Name, NodeId, Seq};
 
 use super::{Event, Network};
 use crate::dht::adversary::Role;

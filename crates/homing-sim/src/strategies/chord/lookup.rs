@@ -1,7 +1,7 @@
 //! Iterative Chord lookups, which backtrack around failed nodes.
 
-use homing_base::{Mono, NodeId, Now};
 use homing_dht::{Class, CommandId, Outcome, Report};
+use homing_types::{Mono, NodeId, Now};
 
 use super::message::Body;
 use super::ring::Peer;

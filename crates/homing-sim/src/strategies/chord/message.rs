@@ -1,6 +1,6 @@
 //! Chord messages and their estimated wire sizes.
 
-use homing_base::NodeId;
+use homing_types::NodeId;
 
 use super::ring::Peer;
 use crate::dht::value::Token;

@@ -20,9 +20,9 @@ mod tests;
 use std::collections::{BTreeMap, VecDeque};
 use std::time::Duration;
 
-use homing_base::{Mono, NodeId, Now};
 use homing_dht::contact::id_prefix;
 use homing_dht::{Class, CommandId, DhtCommand, Outcome, Report, Value};
+use homing_types::{Mono, NodeId, Now};
 
 use crate::dht::adversary::Liar;
 use crate::dht::machine::{Machine, Output};

@@ -1,8 +1,8 @@
 //! Periodic upkeep: stabilisation, fingers, the predecessor, copies of records, republishing.
 
-use homing_base::Now;
 use homing_dht::contact::id_prefix;
 use homing_dht::{Class, Value};
+use homing_types::Now;
 
 use super::lookup::Purpose;
 use super::message::{Body, Message};

@@ -4,12 +4,12 @@ use std::sync::{Arc, Weak};
 use std::time::Duration;
 
 use homing_api::{ApiError, Code};
-use homing_base::{Mono, NodeId};
 use homing_control::agent::expect_answer;
 use homing_core::io::{LinkId, Replica, ReplicaHealth};
 use homing_core::replicas::{Changes, Path};
 use homing_core::{Answer, Command};
 use homing_transport::Via;
+use homing_types::{Mono, NodeId};
 use tokio::sync::{Notify, watch};
 
 use super::{Reading, ReplicaSet, State};

@@ -6,11 +6,11 @@
 use clap::Args;
 use homing_api::peers::PeerSummary;
 use homing_api::{ApiError, Code, HOMING};
-use homing_base::Service;
-use homing_tools::a2a::limits::ANSWER_TIMEOUT;
-use homing_tools::a2a::reply::{Kind, Reply, is_settled};
-use homing_tools::a2a::{Call, Observer, Question};
-use homing_tools::tunnel::Tunnel;
+use homing_mcp_client::a2a::limits::ANSWER_TIMEOUT;
+use homing_mcp_client::a2a::reply::{Kind, Reply, is_settled};
+use homing_mcp_client::a2a::{Call, Observer, Question};
+use homing_mcp_client::tunnel::Tunnel;
+use homing_types::Service;
 use serde::Serialize;
 use serde_json::Value;
 use tokio::time::sleep;

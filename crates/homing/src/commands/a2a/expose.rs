@@ -9,11 +9,11 @@ use homing_api::documents::{ExposeRequest, Exposed, ServiceView};
 use homing_api::exposures::{HeaderFileView, Target};
 use homing_api::shown::{self, Reader};
 use homing_api::{ApiError, Client, Code, HOMING};
-use homing_base::{Service, ServiceProtocol};
-use homing_proxy::exposure::secret::KeyedClient;
+use homing_expose::exposure::secret::KeyedClient;
 use homing_registry::cards::agents::{self, Publication};
 use homing_registry::cards::lint::lint;
 use homing_registry::cards::{Card, WELL_KNOWN_PATH, WELL_KNOWN_PATH_OLD};
+use homing_types::{Service, ServiceProtocol};
 use serde::Serialize;
 use url::{Position, Url};
 

@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use homing_tools::a2a::reply::{Kind, Reply, is_settled, part_texts, parts};
+use homing_mcp_client::a2a::reply::{Kind, Reply, is_settled, part_texts, parts};
 use serde_json::Value;
 use sha2::{Digest, Sha256};
 

@@ -7,9 +7,9 @@ use homing_api::hint::shell_path;
 use homing_api::{ApiError, Code, Described, HOMING, Stamp};
 use homing_attest::collateral::Cache;
 use homing_attest::{Evidence, Platform};
+use homing_audit::attestation::bundle::{Bundle, VerifiedBundle};
 use homing_core::audit::NoteKey;
 use homing_home::flags::RequireArgs;
-use homing_proof::attestation::bundle::{Bundle, VerifiedBundle};
 use serde::Serialize;
 
 use super::caveats::Finding;
@@ -53,7 +53,7 @@ impl BundleArgs {
     ) -> Outcome {
         let rejected = |why: String| {
             ApiError::new(Code::AttestationRejected, "the attestation bundle was rejected")
-                .why(homing_base::attestation::printable(&why))
+                .why(homing_types::attestation::printable(&why))
                 .hint("ask for a new bundle")
         };
         let bundle: Bundle = serde_json::from_str(json).map_err(|e| rejected(e.to_string()))?;

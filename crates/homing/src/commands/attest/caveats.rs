@@ -1,6 +1,6 @@
 //! Decides whether verified evidence earns a tick: only if the daemon would accept it too.
 
-use homing_base::attestation::{Appraisal, Claims, EvidenceKind, Requirement};
+use homing_types::attestation::{Appraisal, Claims, EvidenceKind, Requirement};
 
 use crate::session::Session;
 

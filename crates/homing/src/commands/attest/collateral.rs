@@ -8,7 +8,7 @@ use homing_attest::collateral::{Cache, CacheError, Import, Item, Refresh, Source
 use homing_attest::limits::FILE_BYTES_MAX;
 use homing_attest::{Collateral, Roots, VerifyError};
 use homing_home::config::AttestSettings;
-use homing_system::clock;
+use homing_os::clock;
 use serde::Serialize;
 
 use super::evidence::read_evidence;
@@ -138,7 +138,7 @@ async fn refresh(session: &Session, reports: &[PathBuf], force: bool) -> Result<
 }
 
 fn sources(session: &Session) -> Result<Sources, ApiError> {
-    Ok(homing_proof::attestation::sources(&AttestSettings::parse(&config::layers(session)?)))
+    Ok(homing_audit::attestation::sources(&AttestSettings::parse(&config::layers(session)?)))
 }
 
 fn show(session: &Session, collateral: &Collateral, action: &str) {

@@ -9,10 +9,10 @@ use homing_api::attestation::used_measurements;
 use homing_api::hint::shell_path;
 use homing_api::{ApiError, Code, HOMING, Stamp};
 use homing_attest::{Claims, Evidence, Platform, Roots, VerifyError, x509};
-use homing_base::attestation::{self, EvidenceKind, Requirement};
-use homing_base::text;
-use homing_base::time::Timestamp;
-use homing_system::clock;
+use homing_os::clock;
+use homing_types::attestation::{self, EvidenceKind, Requirement};
+use homing_types::text;
+use homing_types::time::Timestamp;
 use serde::Serialize;
 
 use super::caveats::mark;

@@ -5,8 +5,8 @@ use std::time::Duration;
 use homing_api::attestation::{ServiceRequirement, VerdictState};
 use homing_api::peers::PeerSummary;
 use homing_api::{ApiError, Code, HOMING};
-use homing_base::Service;
 use homing_home::flags::RequireArgs;
+use homing_types::Service;
 
 use crate::commands::Outcome;
 use crate::output;

@@ -6,7 +6,7 @@ use clap::Args;
 use data_encoding::{BASE64, HEXLOWER_PERMISSIVE};
 use homing_api::{ApiError, Code};
 use homing_attest::software::{Software, build_digest};
-use homing_system::text_file;
+use homing_os::text_file;
 use serde_json::json;
 
 use crate::commands::card::save;

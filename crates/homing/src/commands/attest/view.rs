@@ -2,7 +2,7 @@
 
 use homing_api::HOMING;
 use homing_api::attestation::{AttestationStatus, OwnEvidence, PeerAttestation, used_measurements};
-use homing_base::attestation::{Claims, EvidenceKind};
+use homing_types::attestation::{Claims, EvidenceKind};
 use serde::Serialize;
 
 use crate::render::{Table, fields, words};

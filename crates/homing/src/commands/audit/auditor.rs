@@ -5,13 +5,13 @@ use std::path::PathBuf;
 use clap::Args;
 use homing_anchor::{AnchorError, Evidence, Point, VerifiedAnchor};
 use homing_api::{ApiError, Code, Stamp};
-use homing_base::{Wall, with_causes};
+use homing_audit::anchoring::{self, ChainView, update_of};
+use homing_audit::audit::error::broken;
 use homing_core::audit::bundle::{Anchor, Verified};
 use homing_core::audit::history::ProvenVersions;
 use homing_core::audit::{Checkpoint, Fact, ProofBundle};
 use homing_home::config;
-use homing_proof::anchoring::{self, ChainView, update_of};
-use homing_proof::audit::error::broken;
+use homing_types::{Wall, with_causes};
 use serde::Serialize;
 
 use super::anchor::failed;
@@ -250,7 +250,7 @@ async fn search(
     use std::time::Duration;
 
     use crate::output;
-    use homing_system::clock;
+    use homing_os::clock;
 
     let is_watched = std::io::stderr().is_terminal();
     let pause = Duration::from_secs(if is_watched { 1 } else { 10 });

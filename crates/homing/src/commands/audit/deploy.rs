@@ -33,7 +33,7 @@ async fn deployed(session: &Session, config: &AnchorConfig) -> Outcome {
             hex(&contract)
         ));
     };
-    let done = homing_proof::anchoring::deploy_telling(config, on_sent).await;
+    let done = homing_audit::anchoring::deploy_telling(config, on_sent).await;
     let done = done.map_err(|error| super::anchor::failed(&error))?;
     let (contract, account) = (hex(&done.contract), hex(&done.account));
     let (transaction, block) = (hex(&done.transaction), done.block);

@@ -5,7 +5,7 @@ use std::path::Path;
 use homing_api::{ApiError, Code};
 use homing_core::audit::SignedNote;
 use homing_core::audit::limits::{BUNDLE_BYTES_MAX, HISTORY_BYTES_MAX};
-use homing_system::text_file;
+use homing_os::text_file;
 
 use crate::session::{api_error, read_stdin, unreadable_stdin};
 
@@ -16,7 +16,7 @@ const FILE_BYTES_MAX: u64 = HISTORY_BYTES_MAX as u64;
 pub(super) fn text(file: &Path) -> Result<String, ApiError> {
     let text = if file == Path::new("-") {
         let bytes = read_stdin(FILE_BYTES_MAX)?;
-        homing_base::text::decode(&bytes).map_err(unreadable_stdin)?.into_owned()
+        homing_types::text::decode(&bytes).map_err(unreadable_stdin)?.into_owned()
     } else {
         text_file::read(file, FILE_BYTES_MAX).map_err(api_error)?
     };

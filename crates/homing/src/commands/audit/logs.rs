@@ -4,8 +4,8 @@ use std::time::Duration;
 
 use homing_api::documents::AuditQuery;
 use homing_api::{ApiError, Code};
-use homing_audit::Logs;
-use homing_proof::audit::history::gather::{open_logs, owner_in_files};
+use homing_audit::audit::history::gather::{open_logs, owner_in_files};
+use homing_audit_log::Logs;
 
 use crate::commands::key;
 use crate::output;

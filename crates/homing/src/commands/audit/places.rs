@@ -4,10 +4,10 @@ use std::path::Path;
 
 use homing_api::hint::shell_path;
 use homing_api::{Code, HOMING, Stamp};
-use homing_base::NodeId;
+use homing_audit::audit::error::broken;
+use homing_audit::audit::history::gather;
 use homing_core::audit::history::{HISTORY_SCHEMA, History, Place};
-use homing_proof::audit::error::broken;
-use homing_proof::audit::history::gather;
+use homing_types::NodeId;
 use serde::Serialize;
 
 use crate::commands::{Outcome, key};

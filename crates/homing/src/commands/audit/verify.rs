@@ -5,11 +5,11 @@ use std::path::PathBuf;
 use clap::Args;
 use homing_api::calls::CallProof;
 use homing_api::{ApiError, Code, Described};
-use homing_base::{Address, NodeId};
-use homing_calls::proof as call_proof;
+use homing_audit::audit::error::broken;
+use homing_call_log::proof as call_proof;
 use homing_core::audit::note::KeyType;
 use homing_core::audit::{Cosignature, Fact, NoteKey, ProofBundle, TlogProof};
-use homing_proof::audit::error::broken;
+use homing_types::{Address, NodeId};
 
 use super::view::VerifiedView;
 use super::{auditor, input, places, versions};
@@ -101,7 +101,7 @@ pub(crate) async fn verify(session: &Session, args: &VerifyArgs) -> Outcome {
         args.anchors.refuse_for_history(&args.witness)?;
         let (history, logs) = versions::verify(&json).map_err(invalid)?;
         args.expected.check_owner(history.owner).map_err(invalid)?;
-        let proven = homing_proof::anchoring::versions(&logs).into_iter().map(|(_, _, it)| it);
+        let proven = homing_audit::anchoring::versions(&logs).into_iter().map(|(_, _, it)| it);
         let file =
             args.file.as_deref().map(|file| versions::find_file(file, proven)).transpose()?;
         let chain = args.anchors.records(&logs).await?;

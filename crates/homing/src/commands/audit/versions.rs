@@ -5,17 +5,17 @@ use std::path::Path;
 use std::time::Duration;
 
 use homing_api::{ApiError, Code, HOMING, Stamp};
-use homing_audit::{Copies, Quota, Reader};
-use homing_base::{Address, with_causes};
+use homing_audit::anchoring::{
+    AnchoringError, ChainView, Comparison, anchored_size, compare, versions,
+};
+use homing_audit::audit::error::broken;
+use homing_audit_log::{Copies, Quota, Reader};
+use homing_content::content::id_of_file;
 use homing_core::audit::entry::ReferenceUpdate;
 use homing_core::audit::history::{GapKind, History, HistoryBundle, LogVersions, ProvenVersions};
 use homing_core::audit::limits::{HISTORY_BYTES_MAX, HISTORY_VERSIONS_MAX};
-use homing_proof::anchoring::{
-    AnchoringError, ChainView, Comparison, anchored_size, compare, versions,
-};
-use homing_proof::audit::error::broken;
-use homing_system::clock;
-use homing_transfer::content::id_of_file;
+use homing_os::clock;
+use homing_types::{Address, with_causes};
 use serde::Serialize;
 use std::fs::File;
 
@@ -34,7 +34,7 @@ const BLOCK_AGE_MAX: Duration = Duration::from_secs(3_600);
 pub(super) async fn add(session: &Session, json: &str) -> Result<String, ApiError> {
     let bundle: HistoryBundle = serde_json::from_str(json).map_err(|e| broken(e.to_string()))?;
     let key = key::own(session).await?;
-    let mut dirs = homing_audit::earlier_logs(&session.home.audit());
+    let mut dirs = homing_audit_log::earlier_logs(&session.home.audit());
     dirs.push(session.home.audit());
     dirs.extend(
         Copies::new(session.home.audit_copies(), Quota::default()).directories(bundle.owner),

@@ -5,12 +5,12 @@ use std::time::Duration;
 
 use homing_api::Stamp;
 use homing_api::calls::Call;
-use homing_audit::{ExportSummary, ReviewSummary};
-use homing_base::{NodeId, RelayRef, Wall};
+use homing_audit_log::{ExportSummary, ReviewSummary};
 use homing_core::audit::bundle::Verified;
 use homing_core::audit::{
     Cosignature, EntryError, Fact, Hash, NoteKey, ProofBundle, UnverifiedEntry,
 };
+use homing_types::{NodeId, RelayRef, Wall};
 use serde::Serialize;
 use serde_json::json;
 

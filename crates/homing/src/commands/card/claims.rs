@@ -11,9 +11,9 @@ use homing_api::exposures::{self};
 use homing_api::fleets::Fleet;
 use homing_api::shown::HIDDEN;
 use homing_api::{ApiError, Client, HOMING};
-use homing_base::Service;
 use homing_gateway::{Peer, Target};
 use homing_registry::cards::{Card, Fetcher, FetcherConfig, WELL_KNOWN_PATH};
+use homing_types::Service;
 use serde_json::Value;
 use url::Url;
 

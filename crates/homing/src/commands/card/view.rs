@@ -3,11 +3,11 @@
 use std::path::Path;
 
 use homing_api::{ApiError, Code};
-use homing_base::PublicKey;
+use homing_mcp_client::a2a::card::{self, FetchedCard, fetch_error};
+use homing_os::spelling::is_tag;
 use homing_registry::cards::signature::{self, Keys, Signer, Verdict};
 use homing_registry::cards::{Card, Dialect, Fetcher};
-use homing_system::spelling::is_tag;
-use homing_tools::a2a::card::{self, FetchedCard, fetch_error};
+use homing_types::PublicKey;
 use serde::Serialize;
 use serde_json::{Map, Value, json};
 

@@ -6,9 +6,9 @@ use homing_api::agent::Done;
 use homing_api::cards::PublishCardRequest;
 use homing_api::hint::shell_path;
 use homing_api::{ApiError, Code, HOMING};
-use homing_base::IdentityKey;
 use homing_registry::cards::lint::{Lint, Problem, lint};
 use homing_registry::cards::{Card, LISTING_URI, signature};
+use homing_types::IdentityKey;
 use serde::Serialize;
 use serde_json::{Value, json};
 
@@ -76,7 +76,7 @@ async fn own_names(session: &Session) -> Result<OwnNames, ApiError> {
     let (name, address) = match session.client()?.info().await {
         Ok(info) => (info.name.map(|name| name.to_string()), info.address.to_string()),
         Err(error) if error.code == Code::DaemonNotRunning => {
-            (None, homing_base::Address::of(&key::own(session).await?.node_id()).to_string())
+            (None, homing_types::Address::of(&key::own(session).await?.node_id()).to_string())
         }
         Err(error) => return Err(error),
     };

@@ -4,7 +4,7 @@
 
 use homing_api::agent::Info;
 use homing_api::{ApiError, Code};
-use homing_base::Wall;
+use homing_types::Wall;
 use serde::Serialize;
 use serde_json::Value;
 

@@ -19,7 +19,7 @@ use crate::session::Session;
 #[derive(Debug, Serialize)]
 struct Report {
     schema: &'static str,
-    address: homing_base::Address,
+    address: homing_types::Address,
     same_address: bool,
     trust_survived: bool,
     gap_ms: f64,

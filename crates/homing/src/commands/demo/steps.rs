@@ -40,7 +40,7 @@ pub(super) async fn run(sandbox: &Sandbox, to: &Printer) -> Result<Report, ApiEr
     report_ping(to, &first);
     let ipns = layers::save_state(sandbox, to).await?;
 
-    let moved_at = homing_system::clock::wall();
+    let moved_at = homing_os::clock::wall();
     let (moved, gap, silence) = move_agent(sandbox, to, &relay).await?;
     let same_address = moved.address == a.address && moved.node_id == a.node_id;
     let trust = sandbox.client("host-2").trust_show("my-agent").await?.entry.trust.state;

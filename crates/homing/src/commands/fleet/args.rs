@@ -4,7 +4,7 @@ use std::path::PathBuf;
 use std::time::Duration;
 
 use clap::{ArgGroup, Args, Subcommand};
-use homing_base::{Name, RelayRef, Service};
+use homing_types::{Name, RelayRef, Service};
 
 use crate::options::whole_seconds;
 

@@ -7,9 +7,9 @@ use std::os::unix::fs::{MetadataExt, PermissionsExt};
 use homing_api::documents::InviteRequest;
 use homing_api::hint::shell_path;
 use homing_api::{ApiError, Code, HOMING};
-use homing_base::PublicKey;
-use homing_base::fleet::{Ledger, Token};
 use homing_fleet::startup;
+use homing_types::PublicKey;
+use homing_types::fleet::{Ledger, Token};
 
 use super::args::InviteArgs;
 use super::periods::terms;

@@ -8,10 +8,10 @@ use homing_api::fleets::Membership;
 use homing_api::peers::Presence;
 use homing_api::trust::TrustState;
 use homing_api::{ApiError, Code, HOMING};
-use homing_base::fleet::ADMIN_TAG;
-use homing_base::fleet::limits::NEVER;
 use homing_fleet::startup;
 use homing_home::identity_file;
+use homing_types::fleet::ADMIN_TAG;
+use homing_types::fleet::limits::NEVER;
 
 use super::Context;
 use crate::commands::{OK, Outcome, public, status};

@@ -5,8 +5,8 @@ use std::time::Duration;
 use homing_api::documents::{JoinedFleet, OfferRequest, Opening};
 use homing_api::fleets::Fleet;
 use homing_api::{Client, HOMING};
-use homing_base::fleet::FleetId;
-use homing_base::{Name, Service};
+use homing_types::fleet::FleetId;
+use homing_types::{Name, Service};
 
 use super::Context;
 use crate::commands::{Outcome, trust};

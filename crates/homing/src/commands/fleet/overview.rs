@@ -7,9 +7,9 @@ use std::time::Duration;
 use homing_api::documents::{FleetDelegate, FleetDetails, FleetMember, InvitationStatus};
 use homing_api::fleets::Fleet;
 use homing_api::{HOMING, Stamp};
-use homing_base::fleet::Ledger;
-use homing_base::fleet::limits::NEVER;
 use homing_fleet::oidc::IssuerRule;
+use homing_types::fleet::Ledger;
+use homing_types::fleet::limits::NEVER;
 
 use super::{Context, members};
 use crate::commands::{Outcome, join_flags};

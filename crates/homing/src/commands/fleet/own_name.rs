@@ -4,8 +4,8 @@ use std::time::Duration;
 
 use homing_api::fleets::Fleet;
 use homing_api::{ApiError, HOMING};
-use homing_base::Name;
 use homing_home::machine;
+use homing_types::Name;
 use tokio::time::Instant;
 
 use crate::session::Session;

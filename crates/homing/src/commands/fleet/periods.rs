@@ -5,7 +5,7 @@ use std::io::IsTerminal;
 use homing_api::HOMING;
 use homing_api::fleet_admin::{CloseInvitation, ExtendInvitation};
 use homing_api::fleets::Invitation;
-use homing_base::fleet::limits::NEVER;
+use homing_types::fleet::limits::NEVER;
 
 use super::args::PeriodArgs;
 use super::invite::protect_output;

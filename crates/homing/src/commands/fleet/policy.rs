@@ -8,10 +8,10 @@ use homing_api::documents::TestPolicy;
 use homing_api::fleets::{FleetChange, SetPolicy};
 use homing_api::hint::shell_path;
 use homing_api::{ApiError, Code, HOMING};
-use homing_base::Name;
-use homing_base::fleet::Policy;
-use homing_base::permit::ExampleRequest;
 use homing_fleet::{Daemon, PolicyReview, describe_conflict, policy_file};
+use homing_types::Name;
+use homing_types::fleet::Policy;
+use homing_types::permit::ExampleRequest;
 use serde::Serialize;
 use serde_json::json;
 

@@ -2,8 +2,8 @@
 
 use homing_api::fleet_relays::{AddFleetRelay, RemoveFleetRelay};
 use homing_api::{ApiError, HOMING};
-use homing_base::{Name, RelayRef};
 use homing_home::reminder;
+use homing_types::{Name, RelayRef};
 
 use super::Context;
 use super::args::RelayCommand;

@@ -6,8 +6,8 @@ use homing_api::documents::RevokeInvitation;
 use homing_api::fleet_admin::{CompactFleet, ReadmitMember};
 use homing_api::fleets::FleetChange;
 use homing_api::{ApiError, Code, HOMING};
-use homing_base::Name;
 use homing_fleet::Plan;
+use homing_types::Name;
 use serde::Serialize;
 
 use super::report::{Report, report};

@@ -4,7 +4,7 @@ use clap::Args;
 use homing_api::HOMING;
 use homing_api::keys::{ConfirmKey, UnconfirmedStatement, WithheldMembership};
 use homing_api::trust::ServiceLimits;
-use homing_base::permit::describe_limits;
+use homing_types::permit::describe_limits;
 
 use crate::commands::Outcome;
 use crate::output;

@@ -61,7 +61,7 @@ impl Elsewhere {
         home.ensure().map_err(api_error)?;
         let path = home.dir().join(FILE);
         let text = serde_json::to_vec_pretty(&self.0).map_err(io::Error::other);
-        text.and_then(|text| homing_system::disk::replace_file(&path, &text))
+        text.and_then(|text| homing_os::disk::replace_file(&path, &text))
             .map_err(|error| files::unwritable(&path, &error))
     }
 

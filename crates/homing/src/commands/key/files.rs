@@ -7,9 +7,9 @@ use std::path::Path;
 
 use homing_api::hint::shell_path;
 use homing_api::{ApiError, Code, HOMING};
-use homing_base::{IdentityKey, identity};
 use homing_home::backup::Backup;
 use homing_home::identity_file;
+use homing_types::{IdentityKey, identity};
 use tempfile::NamedTempFile;
 use zeroize::Zeroizing;
 

@@ -6,12 +6,12 @@ use std::io;
 use std::path::PathBuf;
 
 use homing_api::{ApiError, Code};
-use homing_base::limits::CLOCK_SKEW_MAX;
-use homing_base::root::Predecessor;
-use homing_base::{Certificate, Generation, IdentityKey, Name, NodeId, RootKey, Wall};
 use homing_home::home::Home;
 use homing_home::{identity_file, store};
-use homing_system::clock;
+use homing_os::clock;
+use homing_types::limits::CLOCK_SKEW_MAX;
+use homing_types::root::Predecessor;
+use homing_types::{Certificate, Generation, IdentityKey, Name, NodeId, RootKey, Wall};
 
 use super::files;
 use crate::output;

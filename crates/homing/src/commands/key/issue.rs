@@ -5,10 +5,10 @@ use std::path::Path;
 use clap::builder::{PathBufValueParser, TypedValueParser};
 use clap::{Args, ValueEnum};
 use homing_api::{ApiError, Code, HOMING};
-use homing_base::limits::CLOCK_SKEW_MAX;
-use homing_base::{Generation, IdentityKey, NodeId, RootKey, identity};
 use homing_home::identity_file::{self, IdentityFileError};
-use homing_system::clock;
+use homing_os::clock;
+use homing_types::limits::CLOCK_SKEW_MAX;
+use homing_types::{Generation, IdentityKey, NodeId, RootKey, identity};
 use serde::Serialize;
 use zeroize::Zeroizing;
 

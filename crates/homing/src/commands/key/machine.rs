@@ -5,11 +5,11 @@ use std::io;
 use std::path::{Path, PathBuf};
 
 use homing_api::ApiError;
-use homing_base::{IdentityKey, identity};
 use homing_home::backup::{self, AGENT, Backup, CERTIFICATE, Files, IDENTITY, ROLES};
 use homing_home::home::Home;
 use homing_home::{identity_file, reminder};
-use homing_system::text_file::TextFileError;
+use homing_os::text_file::TextFileError;
+use homing_types::{IdentityKey, identity};
 use zeroize::Zeroizing;
 
 use super::elsewhere::Elsewhere;

@@ -6,11 +6,11 @@
 use std::collections::BTreeSet;
 use std::path::Path;
 
-use homing_base::fleet::{Ledger, Notice};
-use homing_base::{IdentityKey, PublicKey};
 use homing_fleet::update;
 use homing_home::backup::{CERTIFICATE, Files, IDENTITY};
 use homing_home::identity_file;
+use homing_types::fleet::{Ledger, Notice};
+use homing_types::{IdentityKey, PublicKey};
 use serde::Serialize;
 use zeroize::Zeroizing;
 
@@ -85,7 +85,7 @@ pub(super) fn key_of(bytes: &[u8]) -> Option<IdentityKey> {
 
 /// Decodes a ledger's file.
 pub(super) fn ledger_of(bytes: &[u8]) -> Option<Ledger> {
-    Ledger::restore(update::decode(&homing_base::text::decode(bytes).ok()?).ok()?).ok()
+    Ledger::restore(update::decode(&homing_types::text::decode(bytes).ok()?).ok()?).ok()
 }
 
 fn compare_identities(here: Option<IdentityKey>, saved: Option<IdentityKey>) -> Action {

@@ -14,8 +14,8 @@ use clap::Args;
 use homing_api::hint::shell_path;
 use homing_api::keys::OutdatedNode;
 use homing_api::{ApiError, Code, HOMING};
-use homing_base::{IdentityKey, NodeId, RootKey, identity};
 use homing_core::fleets::stored_memberships;
+use homing_types::{IdentityKey, NodeId, RootKey, identity};
 use serde::Serialize;
 use zeroize::Zeroizing;
 
@@ -128,7 +128,7 @@ fn expect_replaceable(path: &Path) -> Result<(), ApiError> {
             "it is an OpenSSH or PKCS#8 key or a backup, which may be needed as it is".into(),
         ));
     }
-    if homing_system::disk::Disk::of(&real).is_some_and(|disk| disk.read_only) {
+    if homing_os::disk::Disk::of(&real).is_some_and(|disk| disk.read_only) {
         return Err(refuse(Code::PermissionDenied, "it is mounted read-only".into()));
     }
     files::draft(&real, &[]).map_err(|error| refuse(Code::PermissionDenied, error.to_string()))?;

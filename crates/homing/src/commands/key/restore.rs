@@ -11,11 +11,11 @@ use std::path::{Path, PathBuf};
 use clap::Args;
 use homing_api::hint::shell_quote;
 use homing_api::{ApiError, Code, HOMING};
-use homing_base::{Name, NodeId, RootKey};
 use homing_home::backup::{AGENT, Backup, CERTIFICATE, Files, IDENTITY};
 use homing_home::reminder;
 use homing_home::store::Store;
-use homing_system::clock;
+use homing_os::clock;
+use homing_types::{Name, NodeId, RootKey};
 use serde::Serialize;
 
 use super::encryption::UnlockArgs;

@@ -7,8 +7,8 @@ use data_encoding::BASE64;
 use homing_api::hint::shell_path;
 use homing_api::keys::Retirement;
 use homing_api::{ApiError, Code, HOMING};
-use homing_base::{Address, Record, RootKey, UnverifiedRecord};
-use homing_system::clock;
+use homing_os::clock;
+use homing_types::{Address, Record, RootKey, UnverifiedRecord};
 
 use super::root::{self, RootArgs};
 use super::{files, history};

@@ -6,10 +6,10 @@ use std::path::{Path, PathBuf};
 
 use clap::Args;
 use homing_api::{ApiError, Code};
-use homing_base::{Name, NodeId, RootKey};
 use homing_home::config::variables::OWNER_SECRET;
 use homing_home::{backup, identity_file, pasted};
-use homing_system::text_file::{SAVE_AS_UTF_8, TextFileError};
+use homing_os::text_file::{SAVE_AS_UTF_8, TextFileError};
+use homing_types::{Name, NodeId, RootKey};
 use zeroize::Zeroizing;
 
 use super::encryption::{self, UnlockArgs};
@@ -130,6 +130,6 @@ fn read(path: &Path, bytes_max: usize) -> Result<Zeroizing<Vec<u8>>, ApiError> {
 }
 
 pub(super) fn text_of(bytes: &[u8]) -> Result<Zeroizing<String>, ApiError> {
-    let text = homing_base::text::decode(bytes).map(|text| Zeroizing::new(text.into_owned()));
+    let text = homing_types::text::decode(bytes).map(|text| Zeroizing::new(text.into_owned()));
     text.map_err(|_| ApiError::new(Code::Usage, "the secret is not text").hint(SAVE_AS_UTF_8))
 }

@@ -4,10 +4,10 @@ use std::path::Path;
 
 use homing_api::hint::shell_path;
 use homing_api::{ApiError, Code, HOMING};
-use homing_base::{Name, RootKey};
 use homing_fleet::update;
 use homing_home::backup::{AGENT, Backup, Files, IDENTITY};
 use homing_home::identity_file::{self, IdentityFileError};
+use homing_types::{Name, RootKey};
 use zeroize::Zeroizing;
 
 use super::encryption::{self, UnlockArgs};

@@ -3,12 +3,12 @@
 use std::collections::BTreeSet;
 
 use homing_api::HOMING;
-use homing_base::fleet::{Membership, Notice, short_key};
-use homing_base::{IdentityKey, Name};
 use homing_core::fleets::stored_memberships;
 use homing_core::io::Stored;
 use homing_fleet::Keyring;
 use homing_home::store;
+use homing_types::fleet::{Membership, Notice, short_key};
+use homing_types::{IdentityKey, Name};
 use serde::Serialize;
 
 use crate::commands::config;

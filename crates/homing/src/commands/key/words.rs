@@ -8,7 +8,7 @@ use std::io::{self, Write};
 
 use bip39::Mnemonic;
 use homing_api::{ApiError, Code};
-use homing_base::{Address, NodeId, RootKey};
+use homing_types::{Address, NodeId, RootKey};
 use zeroize::Zeroizing;
 
 use self::layout::{Fault, WORDS};

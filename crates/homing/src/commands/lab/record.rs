@@ -13,9 +13,9 @@ use clap::Args;
 use homing_api::dht::DhtPeerState;
 use homing_api::hint::shell_path;
 use homing_api::{ApiError, Client, Code, HOMING};
-use homing_base::{NodeId, Wall};
 use homing_home::home::Home;
-use homing_system::clock;
+use homing_os::clock;
+use homing_types::{NodeId, Wall};
 use serde_json::json;
 
 use super::super::Outcome;
@@ -44,18 +44,18 @@ pub(crate) struct RecordArgs {
     #[arg(long, value_name = "HOME")]
     daemon: Vec<PathBuf>,
     /// Stop after this long [default: until Ctrl-C]
-    #[arg(long = "for", value_name = "DURATION", value_parser = homing_base::time::parse_duration)]
+    #[arg(long = "for", value_name = "DURATION", value_parser = homing_types::time::parse_duration)]
     length: Option<Duration>,
     /// Interval between polls of the routing tables
     #[arg(long, value_name = "DURATION", default_value = "5s", value_parser = poll_interval)]
     every: Duration,
     /// Count an agent as gone after this long without contact
-    #[arg(long, value_name = "DURATION", default_value = "2m", value_parser = homing_base::time::parse_duration)]
+    #[arg(long, value_name = "DURATION", default_value = "2m", value_parser = homing_types::time::parse_duration)]
     patience: Duration,
 }
 
 fn poll_interval(text: &str) -> Result<Duration, String> {
-    let interval = homing_base::time::parse_duration(text).map_err(|e| e.to_string())?;
+    let interval = homing_types::time::parse_duration(text).map_err(|e| e.to_string())?;
     if interval < POLL_INTERVAL_MIN {
         return Err(format!("must be at least {POLL_INTERVAL_MIN:?}"));
     }

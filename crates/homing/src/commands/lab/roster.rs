@@ -6,7 +6,7 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-use homing_base::{NodeId, Wall};
+use homing_types::{NodeId, Wall};
 use serde::{Deserialize, Serialize};
 
 /// One line of the log.

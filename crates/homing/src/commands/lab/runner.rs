@@ -59,7 +59,7 @@ pub(super) struct RunResults {
 impl RunFlags {
     /// Returns the run directory and whether it is temporary.
     fn directory(&self, session: &Session) -> (PathBuf, bool) {
-        let name = format!("run-{}-{}", homing_system::clock::wall().0, std::process::id());
+        let name = format!("run-{}-{}", homing_os::clock::wall().0, std::process::id());
         let temporary = || session.home.dir().join("lab").join(name);
         (self.run.clone().unwrap_or_else(temporary), self.run.is_none())
     }

@@ -7,7 +7,7 @@ use std::path::{Path, PathBuf};
 
 use clap::ValueEnum;
 use homing_api::Stamp;
-use homing_system::logs::FILES_KEPT;
+use homing_os::logs::FILES_KEPT;
 use serde_json::Value;
 
 /// The levels, most severe first.

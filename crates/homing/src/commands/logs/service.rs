@@ -2,7 +2,7 @@
 
 use homing_api::documents::OutputQuery;
 use homing_api::{ApiError, Code, HOMING};
-use homing_base::Service;
+use homing_types::Service;
 
 use super::POLL_INTERVAL;
 use super::files::Filter;

@@ -5,10 +5,10 @@ use std::path::{Path, PathBuf};
 
 use clap::ValueEnum;
 use homing_api::{ApiError, Code};
-use homing_proxy::import::restrictions::Settings;
-use homing_proxy::import::source::{self, Source};
-use homing_system::env_file::{self, Variables};
-use homing_system::text_file;
+use homing_expose::import::restrictions::Settings;
+use homing_expose::import::source::{self, Source};
+use homing_os::env_file::{self, Variables};
+use homing_os::text_file;
 
 use super::clients::Program;
 

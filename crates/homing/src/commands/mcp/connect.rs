@@ -4,8 +4,8 @@ use std::sync::Arc;
 
 use clap::Args;
 use homing_api::Code;
-use homing_tools::client::reply::resolve;
-use homing_tools::tunnel::Tunnel;
+use homing_mcp_client::client::reply::resolve;
+use homing_mcp_client::tunnel::Tunnel;
 use tokio::time::timeout;
 
 use super::driver::Driver;

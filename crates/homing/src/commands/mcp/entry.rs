@@ -4,7 +4,7 @@ use std::path::PathBuf;
 
 use clap::Args;
 use homing_api::{ApiError, Code};
-use homing_tools::entry::{Capacity, Entry};
+use homing_mcp_client::entry::{Capacity, Entry};
 
 use super::{assistant, own_server};
 use crate::commands::Outcome;

@@ -9,7 +9,7 @@ use clap::Args;
 use homing_api::documents::{Exposed, ServiceOptions};
 use homing_api::exposures::Target;
 use homing_api::{ApiError, Code};
-use homing_base::{Service, ServiceProtocol};
+use homing_types::{Service, ServiceProtocol};
 
 use crate::commands::Outcome;
 use crate::commands::expose::own_name;

@@ -15,11 +15,11 @@ use std::path::{Path, PathBuf};
 
 use clap::Args;
 use homing_api::{ApiError, Code, HOMING};
-use homing_base::Service;
+use homing_expose::import::source::Source;
 use homing_home::config::declaration::reason;
 use homing_home::flags::resolved;
-use homing_proxy::import::source::Source;
-use homing_system::text_file;
+use homing_os::text_file;
+use homing_types::Service;
 use serde::Serialize;
 
 use self::plan::{Action, Step};

@@ -10,10 +10,10 @@ use std::path::PathBuf;
 use clap::Args;
 use clap::builder::NonEmptyStringValueParser;
 use homing_api::{ApiError, Code, HOMING};
-use homing_base::Name;
-use homing_base::fleet::TagRef;
 use homing_gateway::TOOLS_PATH;
-use homing_tools::entry::Capacity;
+use homing_mcp_client::entry::Capacity;
+use homing_types::Name;
+use homing_types::fleet::TagRef;
 use serde::Serialize;
 use serde_json::Value;
 
@@ -169,7 +169,7 @@ async fn is_offered(session: &Session, Target { peer, service }: &Target) -> Opt
         return (error.code == Code::NotFound).then_some(false);
     }
     // Only one member of a tag answers below, and another may have the service.
-    if let Some(Ok(TagRef { tag, fleet })) = TagRef::in_peer(&homing_system::spelling::peer(peer)) {
+    if let Some(Ok(TagRef { tag, fleet })) = TagRef::in_peer(&homing_os::spelling::peer(peer)) {
         let all = client.fleet_services(fleet.as_ref().map(Name::as_str)).await.ok()?.services;
         if all.iter().any(|it| it.service == *service && it.tags.contains(&tag.to_string())) {
             return Some(true);

@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use homing_tools::client::route::Event;
+use homing_mcp_client::client::route::Event;
 use tokio::sync::mpsc;
 
 use super::remote::Remote;

@@ -47,7 +47,7 @@ pub(super) async fn run(session: &Session, args: &ListArgs) -> Outcome {
     let wait = session.timeout.or(args.server.is_some().then_some(PEER_WAIT));
     query.timeout_ms = wait.map(|wait| wait.as_millis() as u64);
     let mut list = session.client()?.tools(&query).await?;
-    if wait.is_none() && homing_tools::is_worth_waiting(&list) {
+    if wait.is_none() && homing_mcp_client::is_worth_waiting(&list) {
         session
             .out
             .advise(&format!("waiting up to {} s for the servers to start", PEER_WAIT.as_secs()));

@@ -7,7 +7,7 @@ use std::time::Duration;
 use futures_util::StreamExt;
 use homing_api::Code;
 use homing_mcp::wire::INITIALIZE;
-use homing_tools::server::{Dispatcher, Server};
+use homing_mcp_client::server::{Dispatcher, Server};
 use tokio::io::Interest;
 use tokio::net::unix::pipe;
 use tokio::task::JoinSet;

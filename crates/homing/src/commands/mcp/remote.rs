@@ -8,10 +8,10 @@ use homing_api::client::RawStream;
 use homing_api::streams::StreamState;
 use homing_api::trust::TrustState;
 use homing_api::{ApiError, Code};
-use homing_base::backoff::Backoff;
-use homing_system::spelling::is_tag;
-use homing_tools::client::headers::ToolHeaders;
-use homing_tools::tunnel::{Holder, Tunnel, is_outage};
+use homing_mcp_client::client::headers::ToolHeaders;
+use homing_mcp_client::tunnel::{Holder, Tunnel, is_outage};
+use homing_os::spelling::is_tag;
+use homing_types::backoff::Backoff;
 use parking_lot::Mutex;
 use tokio::time::{Instant, timeout};
 

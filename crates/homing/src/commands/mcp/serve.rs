@@ -11,8 +11,10 @@ use clap::Args;
 use homing_api::{ApiError, Code};
 use homing_mcp::message::Message;
 use homing_mcp::wire::{CALL_TOOL, INVALID_PARAMS, LIST_TOOLS};
-use homing_tools::progress::Reporter;
-use homing_tools::server::{CallParams, Request, Response, Server, object, rpc_error, structured};
+use homing_mcp_client::progress::Reporter;
+use homing_mcp_client::server::{
+    CallParams, Request, Response, Server, object, rpc_error, structured,
+};
 use serde_json::{Value, json};
 
 use super::own_server;

@@ -6,8 +6,8 @@ use homing_api::client::RawStream;
 use homing_api::streams::StreamState;
 use homing_api::{ApiError, Code, HOMING};
 use homing_mcp::moves::router::Letter;
+use homing_mcp_client::client::route::{Event, Input, Inputs};
 use homing_streams::lines;
-use homing_tools::client::route::{Event, Input, Inputs};
 use tokio::io::{AsyncBufRead, AsyncBufReadExt, AsyncWrite, AsyncWriteExt, BufReader};
 use tokio::time::{sleep, timeout};
 

@@ -11,9 +11,9 @@ use homing_api::documents::{
 use homing_api::exposures::{Target, UnexposeRequest};
 use homing_api::shown::{self, Reader};
 use homing_api::{ApiError, Client, Code};
-use homing_base::Service;
-use homing_tools::names::service;
-use homing_tools::server::CallParams;
+use homing_mcp_client::names::service;
+use homing_mcp_client::server::CallParams;
+use homing_types::Service;
 use serde::Deserialize;
 use serde_json::{Value, json};
 use tokio::sync::Mutex;
@@ -40,7 +40,7 @@ struct MaybePeer {
 struct Find {
     query: String,
     tags: Vec<String>,
-    services: Vec<homing_base::Service>,
+    services: Vec<homing_types::Service>,
     fleet: Option<String>,
     skills: Vec<String>,
     protocols: Vec<String>,

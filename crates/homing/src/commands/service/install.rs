@@ -8,7 +8,7 @@ use homing_api::{ApiError, Code, HOMING};
 use homing_home::config::{Origin, Settings, outbound};
 use homing_home::home::Home;
 use homing_http::{VARIABLES, Variables};
-use homing_system::systemd::UNIT_VARIABLE;
+use homing_os::systemd::UNIT_VARIABLE;
 use serde_json::json;
 use sha2::{Digest, Sha256};
 

@@ -5,7 +5,7 @@
 
 use homing_api::{ApiError, Code, HOMING};
 use homing_node::daemon::StopCause;
-use homing_system::systemd;
+use homing_os::systemd;
 
 use super::launchd;
 use super::systemctl::{Scope, Unit};

@@ -6,7 +6,7 @@ use std::collections::BTreeMap;
 use std::path::Path;
 
 use homing_api::{ApiError, Code};
-use homing_system::systemd::UNIT_VARIABLE;
+use homing_os::systemd::UNIT_VARIABLE;
 
 use super::lifecycle::STOPPED_EXIT;
 use super::systemctl::{HEADER, HOME_KEY, Scope};

@@ -1,6 +1,6 @@
 //! Writes the POSIX ustar format, for a few small files with short names.
 
-use homing_base::Wall;
+use homing_types::Wall;
 
 const BLOCK_BYTES: usize = 512;
 

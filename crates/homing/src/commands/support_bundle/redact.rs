@@ -90,7 +90,7 @@ fn without_tokens(word: &str) -> String {
     let ends_run = |c: char| !c.is_ascii_alphanumeric() && c != '-' && c != '_';
     let redacted = word.split_inclusive(ends_run).map(|piece| {
         let run = piece.trim_end_matches(ends_run);
-        let is_token = run.to_ascii_lowercase().contains(homing_base::fleet::Token::PREFIX);
+        let is_token = run.to_ascii_lowercase().contains(homing_types::fleet::Token::PREFIX);
         let is_name = run.bytes().all(|byte| byte.is_ascii_lowercase() || byte == b'_');
         match is_token || (run.len() > WORD_BYTES_MAX && !is_name) {
             true => piece.replacen(run, HIDDEN, 1),

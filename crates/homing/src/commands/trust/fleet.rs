@@ -4,8 +4,8 @@ use homing_api::documents::{Standing, TrustChange, TrustEntry};
 use homing_api::peers::PeerSummary;
 use homing_api::trust::{GrantEffect, ServiceLimits, TrustState};
 use homing_api::{ApiError, HOMING, Stamp};
-use homing_base::{Name, NodeId, Service};
 use homing_fleet::Daemon;
+use homing_types::{Name, NodeId, Service};
 
 use super::print_change;
 use crate::commands::{OK, Outcome};

@@ -3,8 +3,8 @@
 use clap::Args;
 use homing_api::trust::ServiceLimits;
 use homing_api::{ApiError, Code};
-use homing_base::Service;
-use homing_base::permit::{CallLimits, CallRate, Filter, describe_limits};
+use homing_types::Service;
+use homing_types::permit::{CallLimits, CallRate, Filter, describe_limits};
 
 /// The services and limits of a request, as the API takes them.
 type Granted = (Option<Vec<Service>>, Option<Vec<ServiceLimits>>);

@@ -6,9 +6,9 @@ use std::path::Path;
 
 use homing_api::hint::shell_quote;
 use homing_api::{ApiError, Code, HOMING};
-use homing_base::fleet::Token;
-use homing_base::pointer::CODE_PREFIX;
-use homing_system::spelling::{self, TICKET_PREFIX};
+use homing_os::spelling::{self, TICKET_PREFIX};
+use homing_types::fleet::Token;
+use homing_types::pointer::CODE_PREFIX;
 
 /// Enough for any prefix after some white space.
 const START_BYTES: u64 = 256;

@@ -6,8 +6,8 @@
 use homing_api::documents::{ApproveRequest, Pending, TrustEntry};
 use homing_api::trust::TrustState;
 use homing_api::{ApiError, Client, Code};
-use homing_base::{Name, NodeId};
 use homing_home::home::Home;
+use homing_types::{Name, NodeId};
 use serde::{Deserialize, Serialize};
 
 use crate::output;

@@ -367,7 +367,7 @@ fn a_short_token_leads_to_either_relay_and_to_the_policy() {
         let token = invite(&admin, &["--tag", "worker"]);
         if token.len() <= 600 { Ok(token) } else { Err(token.len()) }
     });
-    let listed = token.parse::<homing_base::fleet::Token>().unwrap().relays;
+    let listed = token.parse::<homing_types::fleet::Token>().unwrap().relays;
     let (first, _) = relays.iter().find(|(_, url)| url.starts_with(&listed[0].url)).unwrap();
     first.json(&["down"]);
 

@@ -4,9 +4,9 @@ use std::io::{BufRead, BufReader};
 use std::process::Stdio;
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
-use homing_base::ipns::{IpnsContent, validity_text};
-use homing_base::{IdentityKey, IpnsRecord, ReferenceName, Wall};
 use homing_testing::{postgres, skip, until};
+use homing_types::ipns::{IpnsContent, validity_text};
+use homing_types::{IdentityKey, IpnsRecord, ReferenceName, Wall};
 use serde_json::{Value, json};
 
 use super::support::{IPNS, Listed, Registry, card};

@@ -4,7 +4,7 @@ use std::io::Write;
 use std::process::ChildStdin;
 
 use anyhow::{Context, Result, ensure};
-use homing_lab::agent::{Agent, Lines};
+use homing_nat_lab::agent::{Agent, Lines};
 use homing_testing::WAIT_LIMIT;
 use serde_json::{Value, json};
 

@@ -10,10 +10,10 @@ use std::thread::sleep;
 use std::time::{Duration, Instant};
 
 use anyhow::{Context, Result, ensure};
-use homing_lab::agent::{Agent, Relay};
-use homing_lab::nat::Nat::{PortRestricted, Symmetric};
-use homing_lab::topology::Lab;
-use homing_lab::topology::Place::Behind;
+use homing_nat_lab::agent::{Agent, Relay};
+use homing_nat_lab::nat::Nat::{PortRestricted, Symmetric};
+use homing_nat_lab::topology::Lab;
+use homing_nat_lab::topology::Place::Behind;
 use homing_testing::WAIT_LIMIT;
 use homing_testing::clock::{Clock, wake};
 

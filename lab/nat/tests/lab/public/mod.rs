@@ -5,9 +5,9 @@ mod servers;
 use std::time::{Duration, Instant};
 
 use anyhow::{Context, Result, ensure};
-use homing_lab::agent::{Agent, Relay};
-use homing_lab::nat::Nat::{PortRestricted, UdpBlocked};
-use homing_lab::topology::Place::{Behind, Public};
+use homing_nat_lab::agent::{Agent, Relay};
+use homing_nat_lab::nat::Nat::{PortRestricted, UdpBlocked};
+use homing_nat_lab::topology::Place::{Behind, Public};
 use homing_testing::clock::Clock;
 
 use crate::harness::{Notes, Scenario, Skip};

@@ -4,8 +4,8 @@ use std::fs;
 use std::path::{Path, PathBuf};
 
 use anyhow::{Context, Result, ensure};
-use homing_lab::agent::{Agent, Lines};
-use homing_lab::topology::{Host, Place};
+use homing_nat_lab::agent::{Agent, Lines};
+use homing_nat_lab::topology::{Host, Place};
 use homing_testing::WAIT_LIMIT;
 use tempfile::TempDir;
 

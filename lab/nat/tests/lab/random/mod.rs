@@ -9,7 +9,7 @@ use std::time::{Duration, Instant};
 use std::{env, thread};
 
 use anyhow::{Context, Result, ensure};
-use homing_lab::impair::{Effect, Impairment, Packets};
+use homing_nat_lab::impair::{Effect, Impairment, Packets};
 
 use self::plan::{Fault, Plan, Step};
 use crate::harness::{Notes, Scenario, side_by_side};

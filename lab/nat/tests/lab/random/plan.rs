@@ -3,7 +3,7 @@
 use std::mem::discriminant;
 use std::time::Duration;
 
-use homing_lab::impair::Effect;
+use homing_nat_lab::impair::Effect;
 use rand_chacha::ChaCha8Rng;
 use rand_core::{Rng, SeedableRng};
 

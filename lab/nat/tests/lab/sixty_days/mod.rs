@@ -18,8 +18,8 @@ use std::thread;
 use std::time::Instant;
 
 use anyhow::{Context, Result, ensure};
-use homing_lab::nat::Nat::{FullCone, PortRestricted, Symmetric};
-use homing_lab::topology::Place::{self, Behind, Carrier};
+use homing_nat_lab::nat::Nat::{FullCone, PortRestricted, Symmetric};
+use homing_nat_lab::topology::Place::{self, Behind, Carrier};
 use homing_testing::clock::Clock;
 use homing_testing::load::{Call, describe, failures, repeated};
 

@@ -1,10 +1,10 @@
 //! The fleet, its clock and the worker's hosts.
 
 use anyhow::{Context, Error, Result, anyhow, ensure};
-use homing_lab::agent::{Agent, Relay};
-use homing_lab::nat::Nat::{FullCone, PortRestricted, Symmetric};
-use homing_lab::topology::Place::{self, Behind, Carrier, Public};
-use homing_lab::topology::{Host, Lab};
+use homing_nat_lab::agent::{Agent, Relay};
+use homing_nat_lab::nat::Nat::{FullCone, PortRestricted, Symmetric};
+use homing_nat_lab::topology::Place::{self, Behind, Carrier, Public};
+use homing_nat_lab::topology::{Host, Lab};
 use homing_testing::clock::{Clock, wake};
 use homing_testing::web::Server;
 use serde_json::Value;

@@ -5,7 +5,7 @@ use std::thread::{self, JoinHandle};
 use std::time::{Duration, Instant};
 
 use anyhow::{Context, Result, ensure};
-use homing_lab::agent::Agent;
+use homing_nat_lab::agent::Agent;
 use homing_testing::load::{Call, Load};
 use homing_testing::web::Client;
 use serde_json::{Value, json};

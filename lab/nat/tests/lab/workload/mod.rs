@@ -18,8 +18,8 @@ use std::net::{SocketAddr, TcpStream};
 use std::time::{Duration, Instant};
 
 use anyhow::{Context, Result, ensure};
-use homing_lab::agent::Lines;
-use homing_lab::topology::Router;
+use homing_nat_lab::agent::Lines;
+use homing_nat_lab::topology::Router;
 use homing_testing::{WAIT_LIMIT, within};
 
 use self::flow::{Content, Flow};

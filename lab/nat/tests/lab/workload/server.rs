@@ -6,7 +6,7 @@ use std::sync::mpsc::{self, Receiver, Sender};
 use std::thread;
 
 use anyhow::{Context, Result};
-use homing_lab::sockets::Sockets;
+use homing_nat_lab::sockets::Sockets;
 use homing_testing::WAIT_LIMIT;
 
 use super::http::read_head;

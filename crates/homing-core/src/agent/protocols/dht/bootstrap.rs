@@ -7,7 +7,7 @@
 
 use std::time::Duration;
 
-use homing_base::{Mono, NodeId};
+use homing_types::{Mono, NodeId};
 use tracing::debug;
 
 use super::DhtState;

@@ -11,7 +11,7 @@
 use std::collections::BTreeMap;
 use std::collections::VecDeque;
 
-use homing_base::{InstanceId, Mono, NodeId};
+use homing_types::{InstanceId, Mono, NodeId};
 use tracing::debug;
 
 use super::DhtState;

@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use homing_base::{Mono, NodeId};
+use homing_types::{Mono, NodeId};
 
 use crate::io::Convergence;
 use homing_dht::{Dht, Item, Reach};

@@ -10,7 +10,7 @@
 
 use std::collections::{BTreeMap, VecDeque};
 
-use homing_base::{Mono, NodeId, Rank};
+use homing_types::{Mono, NodeId, Rank};
 
 use super::{DhtState, Purpose, node, puts};
 use crate::agent::context::Context;

@@ -18,7 +18,7 @@ use std::collections::{BTreeMap, VecDeque};
 use std::mem::take;
 use std::time::Duration;
 
-use homing_base::{Mono, NodeId, Record};
+use homing_types::{Mono, NodeId, Record};
 use tracing::debug;
 
 use self::bootstrap::Bootstrap;

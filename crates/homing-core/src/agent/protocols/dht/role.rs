@@ -20,8 +20,8 @@ use crate::audit::entry::{Fact, RoleChange};
 use crate::io::DhtRole;
 use crate::limits::DHT_ROLE_DELAY;
 use crate::reachability::Range;
-use homing_base::ip::is_public;
 use homing_dht::DhtCommand;
+use homing_types::ip::is_public;
 
 impl Context<'_, DhtState> {
     /// Switches between server and client as needed and announces the change on every link.

@@ -1,6 +1,6 @@
 //! Describes the DHT and its lookups to users.
 
-use homing_base::{Now, Wall};
+use homing_types::{Now, Wall};
 
 use super::records_in;
 use crate::agent::state::State;

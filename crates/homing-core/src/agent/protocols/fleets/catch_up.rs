@@ -1,7 +1,7 @@
 //! Holds the calls of members while this one may have missed a removal.
 
-use homing_base::fleet::FleetId;
-use homing_base::{Mono, NodeId};
+use homing_types::fleet::FleetId;
+use homing_types::{Mono, NodeId};
 
 use super::FleetState;
 use crate::agent::change::Change;

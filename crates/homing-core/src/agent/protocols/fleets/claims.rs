@@ -6,7 +6,7 @@
 
 use std::collections::BTreeMap;
 
-use homing_base::{Name, NodeId};
+use homing_types::{Name, NodeId};
 
 use super::FleetState;
 use crate::agent::context::Context;

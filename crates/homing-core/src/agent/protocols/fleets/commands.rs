@@ -1,6 +1,6 @@
 //! Carries out the commands that join, leave, change or list a fleet.
 
-use homing_base::fleet::{Ledger, Notice};
+use homing_types::fleet::{Ledger, Notice};
 
 use super::FleetState;
 use crate::agent::change::Change;

@@ -7,7 +7,7 @@ use std::collections::BTreeSet;
 use std::mem::replace;
 use std::time::Duration;
 
-use homing_base::{Mono, NodeId, Scope, Service, Wall};
+use homing_types::{Mono, NodeId, Scope, Service, Wall};
 
 use super::FleetState;
 use crate::agent::change::Change;

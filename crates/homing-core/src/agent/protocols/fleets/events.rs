@@ -1,6 +1,6 @@
 //! Reports a fleet's changes to the user and the audit log, and checks again what they affect.
 
-use homing_base::NodeId;
+use homing_types::NodeId;
 
 use super::FleetState;
 use crate::agent::change::Change;

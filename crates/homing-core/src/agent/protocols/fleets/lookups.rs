@@ -5,7 +5,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use homing_base::{Address, Mono, NodeId};
+use homing_types::{Address, Mono, NodeId};
 
 use super::{FleetState, awaits_stand_in};
 use crate::agent::change::Change;

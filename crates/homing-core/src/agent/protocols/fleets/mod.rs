@@ -22,9 +22,9 @@ mod wanted;
 use std::collections::{BTreeMap, BTreeSet};
 use std::mem::take;
 
-use homing_base::fleet::Membership;
-use homing_base::limits::MESSAGE_BYTES_MAX;
-use homing_base::{Mono, NodeId, Record, Service};
+use homing_types::fleet::Membership;
+use homing_types::limits::MESSAGE_BYTES_MAX;
+use homing_types::{Mono, NodeId, Record, Service};
 
 use super::{Budget, Protocol};
 use crate::agent::change::Change;

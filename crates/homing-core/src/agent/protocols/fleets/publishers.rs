@@ -5,7 +5,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use homing_base::{Mono, NodeId, Service};
+use homing_types::{Mono, NodeId, Service};
 
 use super::{FleetState, is_vouched_for};
 use crate::agent::access::built_in;

@@ -4,8 +4,8 @@ use std::collections::BTreeMap;
 use std::mem::take;
 use std::time::Duration;
 
-use homing_base::fleet::{FleetId, Membership, TagRef};
-use homing_base::{Mono, NodeId, Now, Service};
+use homing_types::fleet::{FleetId, Membership, TagRef};
+use homing_types::{Mono, NodeId, Now, Service};
 
 use super::lookups::{awaits_seed, is_joining};
 use super::stand_ins::is_relay_unreliable;

@@ -8,7 +8,7 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-use homing_base::{Mono, NodeId, Record};
+use homing_types::{Mono, NodeId, Record};
 
 use super::FleetState;
 use super::lookups::awaits_seed;

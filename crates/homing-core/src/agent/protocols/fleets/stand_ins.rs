@@ -14,9 +14,9 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::SocketAddr;
 
-use homing_base::fleet::FleetId;
-use homing_base::limits::DIRECT_ADDRESSES_MAX;
-use homing_base::{Mono, NodeId, Wall};
+use homing_types::fleet::FleetId;
+use homing_types::limits::DIRECT_ADDRESSES_MAX;
+use homing_types::{Mono, NodeId, Wall};
 
 use super::FleetState;
 use crate::agent::change::Change;

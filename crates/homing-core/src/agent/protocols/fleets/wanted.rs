@@ -2,7 +2,7 @@
 
 use std::collections::BTreeSet;
 
-use homing_base::NodeId;
+use homing_types::NodeId;
 
 use super::FleetState;
 use super::lookups::awaits_seed;

@@ -2,8 +2,8 @@
 
 use std::collections::BTreeMap;
 
-use homing_base::fleet::NoticeId;
-use homing_base::{Mono, NodeId, RelayRef};
+use homing_types::fleet::NoticeId;
+use homing_types::{Mono, NodeId, RelayRef};
 
 use super::{IntroductionState, link_to};
 use crate::agent::change::Change;

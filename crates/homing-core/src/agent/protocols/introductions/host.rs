@@ -5,7 +5,7 @@
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 
-use homing_base::{InstanceId, Mono, NodeId, UnverifiedRecord};
+use homing_types::{InstanceId, Mono, NodeId, UnverifiedRecord};
 
 use super::{IntroductionState, link_to};
 use crate::agent::change::Change;

@@ -12,7 +12,7 @@ mod caller;
 mod host;
 mod searches;
 
-use homing_base::{Mono, NodeId};
+use homing_types::{Mono, NodeId};
 
 use super::{Budget, Protocol};
 use crate::agent::change::Change;

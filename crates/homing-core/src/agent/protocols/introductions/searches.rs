@@ -1,7 +1,7 @@
 //! Answers the searches of version 0.4, which has no stand-ins. They are never passed on.
 
-use homing_base::fleet::FleetId;
-use homing_base::{Address, NodeId};
+use homing_types::fleet::FleetId;
+use homing_types::{Address, NodeId};
 
 use super::{IntroductionState, link_to};
 use crate::agent::context::Context;

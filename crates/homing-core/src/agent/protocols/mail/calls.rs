@@ -9,7 +9,7 @@
 use std::collections::BTreeSet;
 use std::time::Duration;
 
-use homing_base::{Mono, NodeId};
+use homing_types::{Mono, NodeId};
 
 use super::MailState;
 use crate::agent::change::Change;

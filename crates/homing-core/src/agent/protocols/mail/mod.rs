@@ -9,7 +9,7 @@ mod obstacles;
 
 use std::mem::take;
 
-use homing_base::{InstanceId, Mono, NodeId, Service};
+use homing_types::{InstanceId, Mono, NodeId, Service};
 
 use super::{Budget, Protocol};
 use crate::agent::access::built_in;

@@ -5,8 +5,8 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use homing_base::fleet::{MemberName, TagRef};
-use homing_base::{Name, NodeId, Service};
+use homing_types::fleet::{MemberName, TagRef};
+use homing_types::{Name, NodeId, Service};
 
 use super::MailState;
 use crate::agent::access::built_in;

@@ -1,7 +1,7 @@
 //! Finds what this agent knows to be in the way of a message. The receiver's own refusals are in
 //! [`crate::io::OutgoingState`].
 
-use homing_base::{NodeId, Now, Service};
+use homing_types::{NodeId, Now, Service};
 
 use crate::agent::access::{Basis, Relation, built_in};
 use crate::agent::protocols::keys;

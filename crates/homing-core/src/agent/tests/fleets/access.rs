@@ -102,7 +102,7 @@ fn a_message_waits_for_a_member_that_is_away() {
 #[test]
 fn a_subscriber_connects_to_possible_publishers() {
     let (mut fleet, ..) = Fleet::new(relayed);
-    let topic: homing_base::Topic = "jobs".parse().unwrap();
+    let topic: homing_types::Topic = "jobs".parse().unwrap();
     fleet
         .world
         .command(WORKER, Command::Messages(MessageCommand::Keep(topic.clone(), true)))

@@ -57,7 +57,7 @@ impl Fleet {
             digest: self.ledger.digest(),
             endpoint: node.settings.main,
             proof: Some(sign_proof(&key(n), node.settings.instance, node.settings.main)),
-            known: homing_base::Seq(0),
+            known: homing_types::Seq(0),
             record: node.agent.state.instance.own.record().map(|it| it.bytes().to_vec()),
         }
     }
@@ -172,7 +172,7 @@ fn a_relay_gets_no_welcome_for_a_stranger_a_removed_member_or_a_door_of_its_own(
     fleet.world.run_for(secs(2));
     let honest = fleet.request_of(WORKER);
     let other_door = Request { endpoint: instance(9, 1, 7), ..honest.clone() };
-    let other_ledger = Request { digest: homing_base::fleet::NoticeId::of(b""), ..honest.clone() };
+    let other_ledger = Request { digest: homing_types::fleet::NoticeId::of(b""), ..honest.clone() };
     let cases =
         [(5, fleet.request_of(5)), (5, honest), (WORKER, other_door), (WORKER, other_ledger)];
     for (from, request) in cases {

@@ -92,7 +92,7 @@ fn a_question_is_answered_once_and_leads_to_a_link() {
 fn members_get_an_answer_but_strangers_and_revoked_ones_do_not() {
     let (mut fleet, _, token) = Fleet::new(relayed_on_lan);
     let record = fleet.world.agent(WORKER).own_record().unwrap();
-    let membership = homing_base::fleet::Membership::encoded_in(record).pop();
+    let membership = homing_types::fleet::Membership::encoded_in(record).pop();
     let is_answered = |world: &mut World, from: u8, signer: u8, to: u8| {
         world.run_for(secs(1));
         let note = Note { membership: membership.clone(), ..question(world, from) };

@@ -2,7 +2,7 @@
 
 use std::assert_matches;
 
-use homing_base::fleet::UseLimit;
+use homing_types::fleet::UseLimit;
 
 use super::*;
 use crate::audit::Fact;

@@ -2,7 +2,7 @@
 
 use std::collections::VecDeque;
 
-use homing_base::Now;
+use homing_types::Now;
 
 use super::*;
 use crate::fleets::wire::{Exchange, FleetMessage};

@@ -21,7 +21,7 @@ impl Fleet {
     /// Queues a message and then an event for the database, which has subscribed and stopped.
     fn with_queued_mail() -> Self {
         let (mut fleet, ..) = Self::new(member);
-        let topic: homing_base::Topic = "news".parse().unwrap();
+        let topic: homing_types::Topic = "news".parse().unwrap();
         let keep = MessageCommand::Keep(topic.clone(), true);
         fleet.world.command(DB, Command::Messages(keep)).unwrap();
         fleet.open_stream(WORKER);
@@ -145,7 +145,7 @@ fn members_that_are_gone_do_not_keep_a_message_from_one_that_runs() {
 #[test]
 fn subscribers_that_were_replaced_share_the_room_of_one() {
     let (mut fleet, token, _) = Fleet::new(member);
-    let topic: homing_base::Topic = "news".parse().unwrap();
+    let topic: homing_types::Topic = "news".parse().unwrap();
     for n in [10, 11, 12] {
         fleet.add(n, "reader", &token);
         let keep = MessageCommand::Keep(topic.clone(), true);

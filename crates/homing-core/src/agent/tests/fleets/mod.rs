@@ -25,8 +25,8 @@ mod slow_relay;
 mod tickets;
 mod years;
 
-use homing_base::fleet::{Body, FleetError, FleetId, Invitation, Ledger, Token};
-use homing_base::{IdentityKey, NodeId, Wall};
+use homing_types::fleet::{Body, FleetError, FleetId, Invitation, Ledger, Token};
+use homing_types::{IdentityKey, NodeId, Wall};
 
 use super::world::*;
 use crate::io::*;

@@ -107,7 +107,7 @@ fn a_first_ping_or_message_waits_for_the_relays_word_on_a_name() {
         let greeting =
             FleetHello { fleets: vec![], memberships: vec![], reply: true, revision: None };
         let parcel = Envelope {
-            id: homing_base::MessageId([1; 16]),
+            id: homing_types::MessageId([1; 16]),
             created: fleet.world.clock(caller).wall,
             kind: MessageKind::Text,
             topic: None,

@@ -2,7 +2,7 @@
 
 use std::assert_matches;
 
-use homing_base::fleet::Membership;
+use homing_types::fleet::Membership;
 
 use super::*;
 use crate::fleets::wire::{Exchange, FleetMessage, Listing};

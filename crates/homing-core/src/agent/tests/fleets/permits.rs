@@ -2,7 +2,7 @@
 
 use std::assert_matches;
 
-use homing_base::permit::{Ask, CallLimits, Filter, GrantLimits, McpAsk};
+use homing_types::permit::{Ask, CallLimits, Filter, GrantLimits, McpAsk};
 
 use super::*;
 use crate::audit::entry::Fact;

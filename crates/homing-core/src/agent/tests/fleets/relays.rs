@@ -1,7 +1,7 @@
 //! A fleet's list of relays: who uses which, and who links to whom.
 
-use homing_base::RelayRef;
-use homing_base::fleet::rank_relays;
+use homing_types::RelayRef;
+use homing_types::fleet::rank_relays;
 
 use super::*;
 

@@ -36,7 +36,12 @@ impl Fleet {
         self.replica(n).map(|replica| replica.health)
     }
 
-    fn set(&mut self, n: u8, command: fn(Vec<homing_base::Service>) -> Command, services: &[&str]) {
+    fn set(
+        &mut self,
+        n: u8,
+        command: fn(Vec<homing_types::Service>) -> Command,
+        services: &[&str],
+    ) {
         let services = services.iter().map(|service| service.parse().unwrap()).collect();
         self.world.command(n, command(services)).unwrap();
     }

@@ -1,6 +1,6 @@
 //! The record that a member puts into its ticket.
 
-use homing_base::fleet::Membership;
+use homing_types::fleet::Membership;
 
 use super::*;
 use crate::records::own::OwnRecord;

@@ -2,7 +2,7 @@
 
 use std::assert_matches;
 
-use homing_base::fleet::{Membership, Notice, Terms, UseLimit};
+use homing_types::fleet::{Membership, Notice, Terms, UseLimit};
 
 use super::*;
 
@@ -283,7 +283,7 @@ fn turnover_keeps_the_ledger_small_and_lets_no_removed_key_return() {
     };
     let (start, mut largest) = (fleet.world.clock(ADMIN).wall, 0);
     for n in 0..count {
-        let (now, key) = (start.after(secs(n * 1_800)), homing_base::PublicKey(bytes(n, 1)));
+        let (now, key) = (start.after(secs(n * 1_800)), homing_types::PublicKey(bytes(n, 1)));
         let mut invitation = Invitation::new(key, now.after(secs(30 * DAY)));
         invitation.lasting = Some(true);
         let members = vec![if n == 0 { id(WORKER) } else { NodeId(bytes(n, 2)) }];
@@ -304,7 +304,7 @@ fn turnover_keeps_the_ledger_small_and_lets_no_removed_key_return() {
     let (now, ledger) = (fleet.world.clock(DB).wall, fleet.view(DB).ledger);
     assert_eq!(ledger.digest(), fleet.ledger.digest());
     assert!((1..count).all(|n| ledger.removal(NodeId(bytes(n, 2))).is_some()));
-    assert!((0..count).all(|n| ledger.is_revoked(&homing_base::PublicKey(bytes(n, 1)))));
+    assert!((0..count).all(|n| ledger.is_revoked(&homing_types::PublicKey(bytes(n, 1)))));
     let renewed = stolen.renew(now, &key(WORKER)).unwrap();
     assert_matches!(ledger.check(now, &renewed), Err(FleetError::Removed { .. }));
     assert_eq!(fleet.validity(DB), Ok(()));

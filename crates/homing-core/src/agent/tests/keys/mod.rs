@@ -4,7 +4,7 @@ mod records;
 mod references;
 mod statements;
 
-use homing_base::{AgentRecord, IdentityKey, InstanceId, Record, Seq};
+use homing_types::{AgentRecord, IdentityKey, InstanceId, Record, Seq};
 
 use super::instances::hello;
 use super::world::*;

@@ -2,7 +2,7 @@
 
 use std::assert_matches;
 
-use homing_base::{RootKey, Wall};
+use homing_types::{RootKey, Wall};
 
 use super::*;
 use crate::message::{LookupKey, LookupRequest};

@@ -1,6 +1,6 @@
 //! What becomes of references when a key is replaced.
 
-use homing_base::Reference;
+use homing_types::Reference;
 
 use super::*;
 

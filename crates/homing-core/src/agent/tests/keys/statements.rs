@@ -1,6 +1,6 @@
 //! What becomes of trust when a key is replaced.
 
-use homing_base::permit::{CallLimits, Filter, GrantLimits};
+use homing_types::permit::{CallLimits, Filter, GrantLimits};
 
 use super::*;
 use crate::io::TrustState::{Expired, Mutual};

@@ -1,7 +1,7 @@
 //! Witnesses of an owner whose key is replaced.
 
-use homing_base::RootKey;
-use homing_base::root::Predecessor;
+use homing_types::RootKey;
+use homing_types::root::Predecessor;
 
 use super::*;
 use crate::audit::origin;

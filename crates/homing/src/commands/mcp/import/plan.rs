@@ -9,16 +9,16 @@ use homing_api::exposures::{Spender, Target, label};
 use homing_api::hint::shell_quote;
 use homing_api::shown::{self, Reader};
 use homing_api::{ApiError, Code};
-use homing_base::Service;
+use homing_expose::exposure::secret::check_headers;
+use homing_expose::import::OWN_FOLDER;
+use homing_expose::import::expansion::Scope;
+use homing_expose::import::restrictions::{Settings, reservations};
+use homing_expose::import::server::{Server, invalid, is_homing};
+use homing_expose::import::source::{Entry, Source, is_server};
+use homing_expose::import::withheld::selectors;
 use homing_home::home::Home;
-use homing_proxy::exposure::secret::check_headers;
-use homing_proxy::import::OWN_FOLDER;
-use homing_proxy::import::expansion::Scope;
-use homing_proxy::import::restrictions::{Settings, reservations};
-use homing_proxy::import::server::{Server, invalid, is_homing};
-use homing_proxy::import::source::{Entry, Source, is_server};
-use homing_proxy::import::withheld::selectors;
-use homing_system::env_file::Variables;
+use homing_os::env_file::Variables;
+use homing_types::Service;
 use serde::Serialize;
 
 use super::ImportArgs;
@@ -326,7 +326,7 @@ impl Step {
             let folder = session.home.dir().join(Home::IMPORTED_HEADERS);
             let created = DirBuilder::new().recursive(true).mode(0o700).create(&folder);
             created.map_err(|error| write_error(&folder, &error))?;
-            homing_system::disk::save(file, server.header_lines().as_bytes())?;
+            homing_os::disk::save(file, server.header_lines().as_bytes())?;
         }
         Ok(Some(session.client()?.expose(&server.request).await?.service))
     }

@@ -1,12 +1,12 @@
 use std::path::Path;
 
 use homing_api::ApiError;
-use homing_proxy::import::expansion::Scope;
-use homing_proxy::import::restrictions::{Settings, reservations};
-use homing_proxy::import::server::{Server, is_homing};
-use homing_proxy::import::source::Source;
-use homing_proxy::import::withheld::selectors;
-use homing_system::env_file::Variables;
+use homing_expose::import::expansion::Scope;
+use homing_expose::import::restrictions::{Settings, reservations};
+use homing_expose::import::server::{Server, is_homing};
+use homing_expose::import::source::Source;
+use homing_expose::import::withheld::selectors;
+use homing_os::env_file::Variables;
 use serde_json::{Value, json};
 
 use super::plan::names;

@@ -4,7 +4,7 @@ use std::path::{Path, PathBuf};
 
 use homing_api::hint::shell_path;
 use homing_api::{ApiError, Code};
-use homing_proxy::import::source::excludes;
+use homing_expose::import::source::excludes;
 use serde_json::Value;
 
 use super::file::{self, ConfigFile, not_editable};

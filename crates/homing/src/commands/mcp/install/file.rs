@@ -32,7 +32,7 @@ pub(super) struct ConfigFile {
 impl ConfigFile {
     pub(super) fn read(file: &Path) -> Result<Self, ApiError> {
         let bytes = read(file)?;
-        let text = homing_base::text::decode(bytes.as_deref().unwrap_or_default());
+        let text = homing_types::text::decode(bytes.as_deref().unwrap_or_default());
         let text = text.map_err(|e| not_editable(file, &e.to_string()))?.into_owned();
         Ok(Self { path: behind_links(file), bytes, text })
     }

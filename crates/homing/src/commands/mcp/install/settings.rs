@@ -3,7 +3,7 @@
 //! An existing entry keeps the keys that its user added, such as `env`. An error explains why the
 //! text cannot be edited.
 
-use homing_proxy::import::source::from_toml;
+use homing_expose::import::source::from_toml;
 use jsonc_parser::cst::{CstInputValue, CstObject, CstRootNode};
 use serde_json::Value;
 use toml_edit::{Array, DocumentMut, Item, Table};

@@ -1,9 +1,0 @@
-//! Keeps a running agent's audit log, anchors it, and exchanges attestation evidence.
-//!
-//! The formats and verifiers are in `homing-audit`, `homing-anchor` and `homing-attest`.
-
-pub mod anchoring;
-pub mod attestation;
-pub mod attestation_file;
-pub mod audit;
-pub mod rejections;
