@@ -1,6 +1,6 @@
 //! Serves requests. Handlers never send requests themselves; they queue contacts for verification.
 
-use homing_types::{NodeId, Now, Wall};
+use homing_types::{InvalidValue, NodeId, Now, Wall};
 
 use super::contact::{Contact, Distance, Locator, id_prefix};
 use super::io::Class;
@@ -10,7 +10,7 @@ use super::limits::{
 };
 use super::message::{Body, Message, Verdict};
 use super::table::Entry;
-use super::value::{InvalidValue, Slot, Value};
+use super::value::{Slot, Value};
 use super::wire::contact_len;
 use super::{Dht, Recovery};
 use crate::cluster::Leaf;

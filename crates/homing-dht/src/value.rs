@@ -16,8 +16,8 @@ use std::sync::Arc;
 
 use homing_types::limits::{CERTIFIED_RECORD_BYTES_MAX, REFERENCE_BYTES_MAX};
 use homing_types::{
-    Generation, InvalidValue, IpnsError, NodeId, Now, Record, RecordError, Reference,
-    ReferenceError, Seq, UnverifiedRecord, Wall,
+    Address, Generation, InvalidValue, IpnsError, Name, NodeId, Now, Record, RecordError,
+    Reference, ReferenceError, Seq, UnverifiedRecord, Wall,
 };
 use sha2::{Digest, Sha256};
 

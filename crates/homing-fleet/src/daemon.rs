@@ -6,9 +6,11 @@ use homing_api::documents::{
     FleetLosses, FleetMembers, FleetMemberships, FleetServices, Info, JoinFleet, JoinedFleet,
     Status, TrustList,
 };
+use homing_api::trust::exceptions::{self, Exception};
 use homing_api::{ApiError, Client};
+use homing_types::Name;
 
-/// A running agent, in this process or behind the local API. Each method is one of its operations.
+/// A running agent, in this process or behind the local API.
 #[async_trait]
 pub trait Daemon: Sync {
     /// Describes the agent.
@@ -35,6 +37,12 @@ pub trait Daemon: Sync {
     async fn check_fleet_update(&self, request: &CheckUpdate) -> Result<FleetLosses, ApiError>;
     /// Publishes signed changes.
     async fn apply_fleet_update(&self, request: &ApplyUpdate) -> Result<FleetChange, ApiError>;
+
+    /// Lists its grants, given and held, to which a fleet's policy does not apply.
+    async fn exceptions(&self, fleet: &Name) -> Result<Vec<Exception>, ApiError> {
+        let me = self.info().await?.node_id;
+        Ok(exceptions::list(&self.trust_list().await?, me, Some(fleet)))
+    }
 }
 
 /// Implements [`Daemon`] for a type that has the methods of the local API.

@@ -44,7 +44,7 @@ impl Admin<'_> {
         let Some((_, current)) = ledger.policy().filter(|(_, current)| *current != draft) else {
             return;
         };
-        let mut query = CallMapQuery {
+        let query = CallMapQuery {
             fleet: Some(ledger.id().to_string()),
             window_s: Some(WINDOW_S),
             ..Default::default()

@@ -4,7 +4,6 @@ use std::time::Duration;
 
 use homing_api::documents::RevokeInvitation;
 use homing_api::fleet_preview::{FleetPreview, PreviewFleetChange};
-use homing_api::trust::exceptions;
 use homing_api::{ApiError, Code};
 use homing_os::boxed;
 
@@ -27,9 +26,7 @@ impl Admin<'_> {
                 preview.tests = review.tests_passed as u64;
                 (preview.warnings, preview.notes) = (review.warnings, review.notes);
                 if let Some(daemon) = self.daemon {
-                    let me = daemon.info().await?.node_id;
-                    let trust = daemon.trust_list().await?;
-                    let exceptions = exceptions::list(&trust, me, Some(ledger.name()));
+                    let exceptions = daemon.exceptions(ledger.name()).await?;
                     preview.warnings.extend(exceptions.iter().map(ToString::to_string));
                 }
                 return Ok(preview);

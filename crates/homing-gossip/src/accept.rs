@@ -1,11 +1,11 @@
 //! Admits records to the table after checking novelty, rate limits, signature and lifetime.
 
-use homing_types::{NodeId, Now, Seq};
+use homing_types::{InvalidValue, NodeId, Now, Seq};
 
 use super::limits::{FORGED_MAX, MUTE, OFFENDERS_MAX, PASSING_MAX};
 use super::message::RecordInTransit;
 use super::table::{Freshness, Put};
-use super::value::{Claim, InvalidValue, Value, announced, prefix};
+use super::value::{Claim, Value, announced, prefix};
 use super::{ForwardedRecord, Gossip, GossipInput, GossipOutput};
 
 /// The result of receiving a record.

@@ -120,14 +120,13 @@ impl Calls {
                 .boxed()
             };
             let answered = self.deliver(&self.shared, &target, true, send).await?;
-            let mut done = ToolResult {
+            Ok(ToolResult {
                 server: answered.server,
                 member: Some(answered.member),
                 node_id: Some(answered.node_id),
                 result: answered.value,
                 ..Default::default()
-            };
-            Ok(done)
+            })
         })
     }
 

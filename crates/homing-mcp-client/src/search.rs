@@ -295,7 +295,7 @@ mod tests {
             let server = ToolServer::new(name.into(), service, vec![host]);
             (server, Some(Listing::new(tools).into()))
         });
-        let mut query = ToolQuery { query: text.into(), limit: Some(2), ..Default::default() };
+        let query = ToolQuery { query: text.into(), limit: Some(2), ..Default::default() };
         let list = Search::new(&query).unwrap().run(servers.into());
         list.tools.into_iter().map(|tool| tool.name).collect()
     }

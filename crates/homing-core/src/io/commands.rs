@@ -10,8 +10,8 @@ use homing_types::{
     Address, InstanceId, MessageId, Name, NodeId, Record, Scope, Service, ServiceProtocols, Wall,
 };
 
+use super::Mode;
 use super::audit::CosignError;
-use super::dht::Mode;
 use super::{
     DhtKey, DhtLookup, DialTarget, Draft, FleetCommand, FleetFailure, Holding, LinkId,
     MessageCommand, PeerHint, ReferenceCommand, ReferenceKey, ReferenceResolution, ReferenceView,

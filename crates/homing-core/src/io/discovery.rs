@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use homing_types::{Address, Name, NodeId, Record, Wall};
 
-use super::{Changes, Contact, DhtStats, Intervals, Leaf, Mode, Reach, Slot, Step};
+use super::{Changes, Contact, DhtRole, DhtStats, Intervals, Leaf, Mode, Reach, Slot, Step};
 
 /// The key of a DHT lookup.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]

@@ -1,7 +1,5 @@
 //! Views of gossip as plain data; the protocol is in [`homing_gossip`].
 
-use std::time::Duration;
-
 use homing_types::Wall;
 
 use super::GossipStats;

@@ -7,10 +7,10 @@ use std::time::Duration;
 use homing_types::fleet::FleetId;
 use homing_types::{InstanceId, Name, Record, RelayRef, Service};
 
+use super::DhtSettings;
+use super::GossipSettings;
 use super::commands::PeerRef;
-use super::discovery::DhtSettings;
 use super::fleets::TokenRelays;
-use super::gossip::GossipSettings;
 use super::references::ReferenceSettings;
 
 /// Settings that are fixed for the duration of a run.

@@ -164,7 +164,7 @@ mod tests {
 
     #[test]
     fn a_search_is_short_and_has_the_schema_of_its_best_match() {
-        let mut query = ToolQuery { query: "create".into(), ..Default::default() };
+        let query = ToolQuery { query: "create".into(), ..Default::default() };
         for schema_bytes in (0..2_500).step_by(50) {
             let mut list = ToolList::default();
             for number in 0..100 {

@@ -77,7 +77,7 @@ impl Entry {
     async fn load(&self, is_first: bool) -> Result<ToolList, ApiError> {
         let began = clock::instant();
         let ask = |wait: Option<Duration>| async move {
-            let mut query = ToolQuery {
+            let query = ToolQuery {
                 offers: true,
                 timeout_ms: wait.map(|wait| wait.as_millis() as u64),
                 ..Default::default()

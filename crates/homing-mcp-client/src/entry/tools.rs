@@ -139,7 +139,7 @@ impl Exchange<'_> {
     /// Lists one tool, at each server that a call could reach.
     async fn definitions(&self, route: &Route) -> Result<ToolList, ApiError> {
         let (peer, service) = names::parse(&route.server)?;
-        let mut query = ToolQuery {
+        let query = ToolQuery {
             server: Some(format!("{peer}/{}", service.unwrap_or_else(names::default_service))),
             timeout_ms: Some(DEFINITION_WAIT.as_millis() as u64),
             ..Default::default()

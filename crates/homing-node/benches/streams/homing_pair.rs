@@ -53,10 +53,8 @@ async fn ticket(node: &Node) -> String {
 
 /// Establishes trust, retrying the approval until the request has arrived.
 async fn establish_trust(near: &Node, far: &Node) {
-    let ask = |peer| HandshakeRequest { peer, reason: None, services: None, lifetime_s: None };
-    near.handshake(ask(far.node_id().to_string())).await.unwrap();
-    let request =
-        ApproveRequest { peer: near.node_id().to_string(), services: None, lifetime_s: None };
+    near.handshake(HandshakeRequest::to(far.node_id().to_string())).await.unwrap();
+    let request = ApproveRequest::of(near.node_id().to_string());
     while far.approve(request.clone()).await.is_err() {
         tokio::time::sleep(Duration::from_millis(10)).await;
     }

@@ -31,12 +31,8 @@ impl Node {
     pub async fn calls(&self, query: &CallQuery) -> Result<CallList, ApiError> {
         let (filter, home) = (self.call_filter(query).await?, self.home().dir().to_owned());
         self.shared.calls.flush().await;
-        let mut list = CallList {
-            calls: blocking(move || filter.read(&home)).await??,
-            dropped: self.shared.calls.dropped(),
-            ..Default::default()
-        };
-        Ok(list)
+        let calls = blocking(move || filter.read(&home)).await??;
+        Ok(CallList { calls, dropped: self.shared.calls.dropped(), ..Default::default() })
     }
 
     /// Creates a proof of one call that reveals no other. It seals the call's batch if need be,

@@ -35,10 +35,7 @@ pub(crate) struct PlannedFetch {
 
 impl Node {
     /// Stores a copy of a file or folder and serves it to trusted peers.
-    pub(crate) async fn add_content(
-        &self,
-        request: AddContentRequest,
-    ) -> Result<AddedContent, ApiError> {
+    pub async fn add_content(&self, request: AddContentRequest) -> Result<AddedContent, ApiError> {
         let what = self.selection(request.path, request.exclude);
         let (added, review) = self.shared.content.keep_content(what).await?;
         Ok(AddedContent {

@@ -157,7 +157,7 @@ impl Node {
     }
 
     /// Describes one known agent: its path from both ends, record, card and history.
-    pub(crate) async fn agent(&self, peer: &str) -> Result<AgentDetails, ApiError> {
+    pub async fn agent(&self, peer: &str) -> Result<AgentDetails, ApiError> {
         let members = self.cached_members().await;
         let view = self.known_agent(peer, &members).await?;
         let idle = self.idle(std::slice::from_ref(&view)).await?.contains(&view.node_id);

@@ -51,11 +51,7 @@ struct Rosters {
 
 impl Node {
     /// Searches among the present members of one fleet, or in all fleets and registries.
-    pub(crate) async fn find(
-        &self,
-        fleet: Option<&str>,
-        search: &FindRequest,
-    ) -> Result<Found, ApiError> {
+    pub async fn find(&self, fleet: Option<&str>, search: &FindRequest) -> Result<Found, ApiError> {
         let services = &search.services;
         let limit = search.limit.unwrap_or(HITS_DEFAULT);
         let timeout_ms = search.timeout_ms.unwrap_or(TIMEOUT_DEFAULT_MS);

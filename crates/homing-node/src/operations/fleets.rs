@@ -64,15 +64,13 @@ impl Node {
         Ok(FleetList { schema: Schema::new(), fleets })
     }
 
-    pub(crate) async fn create_fleet(
-        &self,
-        request: &CreateFleet,
-    ) -> Result<JoinedFleet, ApiError> {
+    /// Creates a fleet with this agent as its first member.
+    pub async fn create_fleet(&self, request: &CreateFleet) -> Result<JoinedFleet, ApiError> {
         self.with_openings(self.fleet_admin().create(request, true).await?).await
     }
 
     /// Joins a fleet, and says what that opens.
-    pub(crate) async fn join_fleet(&self, request: &JoinFleet) -> Result<JoinedFleet, ApiError> {
+    pub async fn join_fleet(&self, request: &JoinFleet) -> Result<JoinedFleet, ApiError> {
         self.with_openings(self.join_and_wait(request).await?).await
     }
 
@@ -204,10 +202,7 @@ impl Node {
     }
 
     /// Lists the members that this agent and its neighbours know.
-    pub(crate) async fn fleet_members(
-        &self,
-        fleet: Option<&str>,
-    ) -> Result<FleetMembers, ApiError> {
+    pub async fn fleet_members(&self, fleet: Option<&str>) -> Result<FleetMembers, ApiError> {
         let FleetView { ledger, peers, administered, .. } = self.fleet(fleet).await?;
         if peers == 0 && !administered {
             // Without the ledger, a refused agent would take itself for the only member.
@@ -303,10 +298,7 @@ impl Node {
     }
 
     /// Publishes signed changes, and waits briefly for another node to confirm them.
-    pub(crate) async fn apply_fleet_update(
-        &self,
-        request: &ApplyUpdate,
-    ) -> Result<FleetChange, ApiError> {
+    pub async fn apply_fleet_update(&self, request: &ApplyUpdate) -> Result<FleetChange, ApiError> {
         let ledger = update::ledger(&request.update)?;
         let losses = losses::of_update(&self.shared.agent, &ledger).await?;
         if !request.force && !losses.descriptions.is_empty() {

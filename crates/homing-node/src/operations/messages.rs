@@ -33,7 +33,7 @@ const ACK_MAX: usize = 1_024;
 
 impl Node {
     /// Queues a message for a peer or for one member with a tag, and returns once it is on disk.
-    pub(crate) async fn send_message(&self, request: SendRequest) -> Result<Sent, ApiError> {
+    pub async fn send_message(&self, request: SendRequest) -> Result<Sent, ApiError> {
         let SendRequest { peer, text, json, file, lifetime_ms } = request;
         // Some clients write `null` for the members that they do not use.
         let has_other_body = text.is_some() || file.is_some();
@@ -205,7 +205,7 @@ impl Node {
     }
 
     /// Lists unread messages except events, oldest first, and starts downloading any offered files.
-    pub(crate) async fn inbox(&self, from: Option<&str>) -> Result<InboxList, ApiError> {
+    pub async fn inbox(&self, from: Option<&str>) -> Result<InboxList, ApiError> {
         let filter = InboxFilter { from: self.sender(from).await?, topic: None };
         let select = move |agent: &Agent| (filter.unread(agent), filter.offered(agent));
         let (unread, offered) = self.query(select).await?;

@@ -22,7 +22,7 @@ pub(super) const NO_RELAY_LINK: &str =
 
 impl Node {
     /// Reports network conditions and, optionally, the path to one peer.
-    pub(crate) async fn netcheck(&self, peer: Option<&str>) -> Result<Netcheck, ApiError> {
+    pub async fn netcheck(&self, peer: Option<&str>) -> Result<Netcheck, ApiError> {
         let diagnosis = match peer {
             Some(peer) => Some(self.diagnosis(peer).await?),
             None => None,

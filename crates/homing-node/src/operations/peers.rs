@@ -30,7 +30,7 @@ const TIMEOUT_MAX: Duration = Duration::from_secs(60);
 
 impl Node {
     /// Returns the peers of this agent, or one of them, or the members that have a tag.
-    pub(crate) async fn status(&self, peer: Option<&str>) -> Result<Status, ApiError> {
+    pub async fn status(&self, peer: Option<&str>) -> Result<Status, ApiError> {
         self.fleet_monitor().refresh().await?;
         self.shared.content.find_full_keepers().await;
         let views = match peer {
@@ -114,7 +114,8 @@ impl Node {
         Ok(Pong { schema: Schema::new(), peer: summary_of(&view), rtt_ms: millis(rtt), path })
     }
 
-    pub(crate) async fn resolve(&self, request: ResolveRequest) -> Result<Resolution, ApiError> {
+    /// Looks up an agent's current, verified record.
+    pub async fn resolve(&self, request: ResolveRequest) -> Result<Resolution, ApiError> {
         let timeout = within(request.timeout_ms)?;
         // Every policy allows the card service.
         let what = self.one_agent(&request.what, Service::CARD, &[], timeout).await?;

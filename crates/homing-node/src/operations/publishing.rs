@@ -59,7 +59,7 @@ impl Node {
         &self,
         request: PublishReference,
     ) -> Result<Reference, ApiError> {
-        let mut full = PublishContent {
+        let full = PublishContent {
             name: request.name,
             value: Some(request.value),
             lifetime_s: request.lifetime_s,
@@ -207,7 +207,7 @@ impl Node {
             }
             error.why(why)
         })?;
-        let mut request = PublishContent {
+        let request = PublishContent {
             name: name.to_owned(),
             value: Some(legacy.reference.record.value_text()),
             ..Default::default()

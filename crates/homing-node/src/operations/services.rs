@@ -14,7 +14,7 @@ use crate::node::Node;
 
 impl Node {
     /// Exposes a program, socket or directory until it is removed.
-    pub(crate) async fn expose(&self, request: ExposeRequest) -> Result<Exposed, ApiError> {
+    pub async fn expose(&self, request: ExposeRequest) -> Result<Exposed, ApiError> {
         let exposures = self.shared.exposures.clone();
         let mut exposed = uninterrupted(async move { exposures.expose(request).await }).await??;
         self.add_access(from_mut(&mut exposed.service)).await;
@@ -22,7 +22,7 @@ impl Node {
     }
 
     /// Exposes a service until the returned guard is dropped.
-    pub(crate) async fn expose_held(
+    pub async fn expose_held(
         &self,
         request: ExposeRequest,
         options: HoldOptions,
@@ -65,7 +65,7 @@ impl Node {
     }
 
     /// Lists the services with their requirements, and inspects their header files.
-    pub(crate) async fn services(&self) -> Result<Services, ApiError> {
+    pub async fn services(&self) -> Result<Services, ApiError> {
         self.shared.exposures.review().await;
         let mut services = self.shared.exposures.services()?;
         self.add_access(&mut services.services).await;

@@ -33,10 +33,7 @@ const TRUST_POLL: Duration = Duration::from_millis(100);
 
 impl Node {
     /// Grants trust to a peer and requests it in return. The peer may be a ticket or a code.
-    pub(crate) async fn handshake(
-        &self,
-        request: HandshakeRequest,
-    ) -> Result<TrustChange, ApiError> {
+    pub async fn handshake(&self, request: HandshakeRequest) -> Result<TrustChange, ApiError> {
         let HandshakeRequest { peer, reason, services, lifetime_s, .. } = request;
         if has_none(services.as_deref()) {
             return Err(ApiError::new(Code::Usage, "a handshake cannot ask for `none`").hint(
@@ -74,7 +71,7 @@ impl Node {
     }
 
     /// Approves a request, or changes a grant.
-    pub(crate) async fn approve(&self, request: ApproveRequest) -> Result<TrustChange, ApiError> {
+    pub async fn approve(&self, request: ApproveRequest) -> Result<TrustChange, ApiError> {
         let ApproveRequest { peer, services, lifetime_s, .. } = request;
         let services = with_limited(services, request.limits.as_deref());
         let none = services.clone().filter(|list| has_none(Some(list.as_slice())));
@@ -111,19 +108,21 @@ impl Node {
         Some(old.map_or(configured, |old| old.min(configured)))
     }
 
-    pub(crate) async fn reject(&self, peer: &str) -> Result<TrustChange, ApiError> {
+    /// Rejects a peer's request.
+    pub async fn reject(&self, peer: &str) -> Result<TrustChange, ApiError> {
         self.check_requester(peer).await?;
         self.trust_command(peer, Command::Reject { peer: peer_ref(peer)? }).await
     }
 
-    pub(crate) async fn revoke(&self, peer: &str) -> Result<TrustChange, ApiError> {
+    /// Revokes trust, and closes every stream with the peer before returning.
+    pub async fn revoke(&self, peer: &str) -> Result<TrustChange, ApiError> {
         // This makes a member known that has not been needed yet; the command reports any failure.
         let _ = self.identify(peer).await;
         self.trust_command(peer, Command::Revoke { peer: peer_ref(peer)? }).await
     }
 
     /// Cancels this agent's statement about a peer, which leaves it what a fleet's policy allows.
-    pub(crate) async fn trust_reset(&self, peer: &str) -> Result<TrustChange, ApiError> {
+    pub async fn trust_reset(&self, peer: &str) -> Result<TrustChange, ApiError> {
         let id = self.identify(peer).await?;
         self.trust_command(peer, Command::ResetTrust { peer: PeerRef::NodeId(id) }).await
     }
@@ -180,7 +179,7 @@ impl Node {
     }
 
     /// Lists the requests that await a decision.
-    pub(crate) async fn pending(&self) -> Result<Pending, ApiError> {
+    pub async fn pending(&self) -> Result<Pending, ApiError> {
         self.look_up_claimed_names().await?;
         let own = self.own_services();
         let mut requests =
@@ -190,7 +189,7 @@ impl Node {
     }
 
     /// Lists the trust state of every peer that has a statement.
-    pub(crate) async fn trust_list(&self) -> Result<TrustList, ApiError> {
+    pub async fn trust_list(&self) -> Result<TrustList, ApiError> {
         let with_statement = |agent: &Agent, now, view: &PeerView| {
             let has_statement = view.trust.ours.is_some() || view.trust.theirs.is_some();
             has_statement.then(|| entry_of(view, standing_of(agent, now, view)))
@@ -199,7 +198,8 @@ impl Node {
         Ok(TrustList { schema: Schema::new(), entries })
     }
 
-    pub(crate) async fn trust_show(&self, peer: &str) -> Result<TrustShow, ApiError> {
+    /// Returns the trust state of one peer.
+    pub async fn trust_show(&self, peer: &str) -> Result<TrustShow, ApiError> {
         let view = self.view(peer).await?;
         let entry = entry_of(&view, self.standing_with(view.node_id).await?);
         Ok(TrustShow { schema: Schema::new(), entry })

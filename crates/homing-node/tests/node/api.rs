@@ -201,7 +201,7 @@ async fn rights_and_built_in_services_are_no_names_for_a_service() {
         let error = node.listen(service.clone()).unwrap_err();
         assert_eq!((error.code, error.exit), (Code::Usage, 2), "{name}");
         let target = Target::Directory { path: dir.path().into() };
-        let request = ExposeRequest { name: Some(service), ..ExposeRequest::new(target) };
+        let request = ExposeRequest::new(target, Some(service));
         assert_eq!(node.expose(request).await.unwrap_err().code, Code::Usage, "{name}");
     }
     assert!(!node.home().services().exists());

@@ -68,7 +68,8 @@ async fn target(http2: bool) -> (u16, Arc<AtomicUsize>) {
 
 async fn expose(node: &Node, port: u16, name: &str, mode: Mode) {
     let target = Target::Tcp { host: "localhost".into(), port };
-    let request = ExposeRequest { mode, ..ExposeRequest::new(target).named(name.parse().unwrap()) };
+    let mut request = ExposeRequest::new(target, Some(name.parse().unwrap()));
+    request.options.mode = mode;
     assert!(node.expose(request.clone()).await.unwrap().changed);
     assert!(!node.expose(request).await.unwrap().changed);
 }
@@ -151,7 +152,7 @@ async fn losing_access_resets_a_process_stream() {
     let (a, b) = pair(a.path(), b.path()).await;
     establish_trust(&a, &b).await;
     let target = Target::Command { argv: vec!["cat".into()], cwd: None };
-    a.expose(ExposeRequest::new(target).named("cat".parse().unwrap())).await.unwrap();
+    a.expose(ExposeRequest::new(target, Some("cat".parse().unwrap()))).await.unwrap();
     let mut stream = open(&b, &a, "cat").await;
     stream.write_all(b"x").await.unwrap();
     assert_eq!(stream.read_u8().await.unwrap(), b'x');
@@ -301,13 +302,13 @@ async fn connections_to_the_target_are_kept_and_used_again() {
 async fn dropping_the_guard_removes_the_service() {
     let home = tempfile::tempdir().unwrap();
     let node = common::start(home.path(), "agent").await;
-    let request = ExposeRequest::new(Target::Tcp { host: "localhost".into(), port: 9 });
-    let (exposed, held) = node.expose_held(request.clone()).await.unwrap();
+    let request = ExposeRequest::new(Target::Tcp { host: "localhost".into(), port: 9 }, None);
+    let (exposed, held) = node.expose_held(request.clone(), Default::default()).await.unwrap();
     assert!(exposed.changed && !exposed.service.kept && !node.home().services().exists());
     assert!(node.expose(request.clone()).await.is_err(), "the name is taken meanwhile");
     drop(held);
     until_async("it is no longer exposed", || async {
-        node.services().unwrap().services.is_empty()
+        node.services().await.unwrap().services.is_empty()
     })
     .await;
     assert!(node.expose(request).await.unwrap().changed);
@@ -317,23 +318,23 @@ async fn dropping_the_guard_removes_the_service() {
 async fn a_stale_guard_does_not_remove_a_newer_service() {
     let home = tempfile::tempdir().unwrap();
     let node = common::start(home.path(), "agent").await;
-    let request = ExposeRequest::new(Target::Tcp { host: "localhost".into(), port: 9 });
-    let (_, held) = node.expose_held(request.clone()).await.unwrap();
+    let request = ExposeRequest::new(Target::Tcp { host: "localhost".into(), port: 9 }, None);
+    let (_, held) = node.expose_held(request.clone(), Default::default()).await.unwrap();
     let name = "9".parse().unwrap();
     node.unexpose(&name).await.unwrap();
     assert!(node.expose(request).await.unwrap().changed);
     // The guard may be dropped outside the runtime.
     std::thread::spawn(move || drop(held)).join().unwrap();
     // The next change waits for the same lock.
-    let other = ExposeRequest::new(Target::Tcp { host: "localhost".into(), port: 10 });
+    let other = ExposeRequest::new(Target::Tcp { host: "localhost".into(), port: 10 }, None);
     for _ in 0..20 {
         tokio::time::sleep(std::time::Duration::from_millis(10)).await;
-        let (_, held) = node.expose_held(other.clone()).await.unwrap();
+        let (_, held) = node.expose_held(other.clone(), Default::default()).await.unwrap();
         drop(held);
-        let gone = || async { node.services().unwrap().services.len() == 1 };
+        let gone = || async { node.services().await.unwrap().services.len() == 1 };
         until_async("the other is gone", gone).await;
     }
-    assert_eq!(node.services().unwrap().services[0].name, name);
+    assert_eq!(node.services().await.unwrap().services[0].name, name);
 }
 
 #[tokio::test]
@@ -342,11 +343,11 @@ async fn a_missing_program_is_not_exposed() {
     let node = common::start(home.path(), "agent").await;
     let program = |argv: &str| {
         let target = Target::Command { argv: vec![argv.into()], cwd: None };
-        ExposeRequest::new(target).named("x".parse().unwrap())
+        ExposeRequest::new(target, Some("x".parse().unwrap()))
     };
     let error = node.expose(program("no-such-program-anywhere")).await.unwrap_err();
     assert_eq!(error.code, Code::Usage);
-    assert!(node.services().unwrap().services.is_empty());
+    assert!(node.services().await.unwrap().services.is_empty());
     assert!(node.expose(program("cat")).await.unwrap().changed);
 }
 
@@ -423,8 +424,10 @@ async fn slow_requests_are_cut_off_and_delay_nobody() {
         // A 408, a close and a reset are all acceptable.
         drop(ended.expect("it is cut off"));
     }
-    until_async("nothing is open", || async { a.services().unwrap().services[0].streams == 0 })
-        .await;
+    until_async("nothing is open", || async {
+        a.services().await.unwrap().services[0].streams == 0
+    })
+    .await;
 }
 
 #[tokio::test]

@@ -31,8 +31,9 @@ impl World {
     async fn hold(&self, query: &str) -> Result<(EventStream, TcpListener), ApiError> {
         let worker = TcpListener::bind("127.0.0.1:0").await.unwrap();
         let port = worker.local_addr().unwrap().port();
-        let request = ExposeRequest::new(Target::Tcp { host: "127.0.0.1".into(), port });
-        let request = ExposeRequest { mode: Mode::Http, ..request.named("api".parse().unwrap()) };
+        let target = Target::Tcp { host: "127.0.0.1".into(), port };
+        let mut request = ExposeRequest::new(target, Some("api".parse().unwrap()));
+        request.options.mode = Mode::Http;
         let (path, body) = (format!("/v1/services/held?{query}"), serde_json::to_vec(&request));
         Ok((client(&self.server).stream_events(&path, body.ok()).await?, worker))
     }
@@ -83,14 +84,14 @@ async fn the_holds_of_a_group_take_turns_until_the_last_one_ends() {
     }
     let mut idle = world.call(&first_worker).await;
     let _running = world.call(&second_worker).await;
-    let services = world.server.services().unwrap().services;
+    let services = world.server.services().await.unwrap().services;
     assert_eq!(services.iter().map(|service| service.streams).collect::<Vec<_>>(), [2]);
 
     answer(&mut idle).await;
     drop(first);
     assert!(ends_cleanly(idle.0).await);
     until_async("the first hold is gone", || async {
-        world.server.services().unwrap().services[0].streams == 1
+        world.server.services().await.unwrap().services[0].streams == 1
     })
     .await;
     for _ in 0..2 {

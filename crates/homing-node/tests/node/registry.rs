@@ -171,7 +171,7 @@ async fn an_ordinary_agent_searches_trusted_registries() {
 
     let request = FindRequest { query: "maps".into(), ..FindRequest::default() };
     until_async("the registry answers through the tunnel", || async {
-        let found = asker.find(&request).await.unwrap();
+        let found = asker.find(None, &request).await.unwrap();
         found.asked.iter().any(|a| a.state == "answered")
             && found
                 .hits
@@ -180,9 +180,9 @@ async fn an_ordinary_agent_searches_trusted_registries() {
     })
     .await;
     let nothing = FindRequest { query: "submarines".into(), ..FindRequest::default() };
-    assert_eq!(asker.find(&nothing).await.unwrap().hits, []);
+    assert_eq!(asker.find(None, &nothing).await.unwrap().hits, []);
     let wrong = FindRequest { limit: Some(0), ..FindRequest::default() };
-    assert_eq!(asker.find(&wrong).await.unwrap_err().code, homing_api::Code::Usage);
+    assert_eq!(asker.find(None, &wrong).await.unwrap_err().code, homing_api::Code::Usage);
     asker.stop().await.unwrap();
     listed.stop().await.unwrap();
 }
@@ -247,8 +247,10 @@ async fn a_card_is_indexed_when_approval_follows_a_failed_fetch() {
     until_async("the fetch fails", || async { get(&library, &card).await.0 == 502 }).await;
     establish_trust(&library, &agent).await;
     let request = FindRequest { query: "cartography".into(), ..FindRequest::default() };
-    until_async("it is found", || async { library.find(&request).await.unwrap().hits.len() == 1 })
-        .await;
+    until_async("it is found", || async {
+        library.find(None, &request).await.unwrap().hits.len() == 1
+    })
+    .await;
     agent.stop().await.unwrap();
     library.stop().await.unwrap();
 }

@@ -37,7 +37,7 @@ async fn a_stream_is_opened_refused_and_severed() {
     b.admit(a.transport.main());
     let host = tokio::spawn(async move {
         let stream = incoming(&mut b).await;
-        assert_eq!(stream.header, header("mcp"));
+        assert_eq!(stream.service.as_str(), "mcp");
         let OpenedStream { mut send, mut recv, .. } = stream.accept(Protocol::Http).await.unwrap();
         let asked = recv.read_to_end(64).await.unwrap();
         send.write_all(&asked).await.unwrap();
@@ -137,8 +137,7 @@ async fn a_patient_caller_waits_for_a_host_that_is_only_slow() {
     let mut b = Peer::private(&[]).await;
     let target = b.target(Door::Main, &[]);
     b.admit(a.transport.main());
-    let patient =
-        a.transport.open_stream_within(&target, header("mcp").into(), None, Duration::MAX);
+    let patient = a.transport.open_stream_within(&target, header("mcp"), None, Duration::MAX);
     let (opened, _accepted) = tokio::join!(patient, async {
         let held = incoming(&mut b).await;
         // A later caller without patience gives up meanwhile.
@@ -231,7 +230,7 @@ async fn an_endpoint_has_few_connections() {
     let asked = homing_types::cbor::encode(&header("mcp"));
     send.write_all(&u32::try_from(asked.len()).unwrap().to_be_bytes()).await.unwrap();
     send.write_all(&asked).await.unwrap();
-    assert_eq!(incoming(&mut b).await.header, header("mcp"));
+    assert_eq!(incoming(&mut b).await.service.as_str(), "mcp");
 }
 
 /// Dials a link that streams may share, and returns its ID at the dialler.

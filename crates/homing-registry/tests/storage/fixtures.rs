@@ -2,11 +2,11 @@
 
 use std::time::Duration;
 
-use homing_base::record::CardRef;
-use homing_base::{AgentRecord, IdentityKey, InstanceId, Mono, Name, Now, Seq, Wall};
 use homing_registry::entity::{Source, StoredCard};
 use homing_registry::listing::{Listing, Skill};
 use homing_registry::storage::Registration;
+use homing_types::record::CardRef;
+use homing_types::{AgentRecord, IdentityKey, InstanceId, Mono, Name, Now, Seq, Wall};
 use sha2::{Digest, Sha256};
 
 /// The start time of all tests, in Unix milliseconds.

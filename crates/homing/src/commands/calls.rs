@@ -106,11 +106,8 @@ pub(crate) async fn run(session: &Session, args: CallsArgs) -> Outcome {
 async fn list(session: &Session, query: &CallQuery, all: bool) -> Outcome {
     let list = match session.client()?.calls(query).await {
         Err(error) if error.code == Code::DaemonNotRunning && session.home.dir().is_dir() => {
-            let mut list = CallList {
-                calls: Filter::new(query, None)?.read(session.home.dir())?,
-                ..Default::default()
-            };
-            list
+            let calls = Filter::new(query, None)?.read(session.home.dir())?;
+            CallList { calls, ..Default::default() }
         }
         answer => answer?,
     };

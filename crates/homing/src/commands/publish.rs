@@ -77,7 +77,7 @@ pub(crate) async fn run(session: &Session, args: PublishArgs) -> Outcome {
             path.display()
         ));
     }
-    let mut request = PublishContent {
+    let request = PublishContent {
         name: args.name,
         path: file.as_ref().map(|it| it.path.clone()),
         exclude: file.as_ref().map_or_default(|it| it.exclude.clone()),
@@ -87,7 +87,6 @@ pub(crate) async fn run(session: &Session, args: PublishArgs) -> Outcome {
         keepers: args.keepers,
         copies: args.copies,
         wait: args.wait,
-        ..Default::default()
     };
     if let Some(file) = &args.delegation {
         let value = stored_value(session, &request).await?;

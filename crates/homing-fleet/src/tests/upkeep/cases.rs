@@ -13,7 +13,7 @@ async fn a_host_that_moves_and_restarts_while_the_relay_is_down_gets_its_members
         history.audit().await;
         let host = if upkeep == "handover" { history.next_host } else { 1 };
         let invitation = history.hosts[&1].to_string();
-        let mut assignment = AssignMember {
+        let assignment = AssignMember {
             member: id_of(host),
             tags: Some(vec!["other".to_owned()]),
             ..Default::default()
@@ -77,7 +77,7 @@ async fn a_retag_outlasts_a_second_token_and_the_revocation_of_the_first() {
         let mut history = History::begin(1).await;
         history.audit().await;
         let (laptop, invitation) = (history.laptop(), history.hosts[&1].to_string());
-        let mut assignment = AssignMember {
+        let assignment = AssignMember {
             member: id_of(1),
             name: Some("suspect".to_owned()),
             tags: Some(vec!["other".to_owned()]),
@@ -118,7 +118,7 @@ async fn a_host_whose_later_token_has_ended_in_its_absence_can_be_retagged() {
         world.stop(1);
         world.pass(DAY * 20);
     });
-    let mut assignment = AssignMember {
+    let assignment = AssignMember {
         member: id_of(1),
         tags: Some(vec!["other".to_owned()]),
         ..Default::default()
@@ -261,7 +261,7 @@ async fn returns_unchanged(upkeep: &str, token: &str, home: &str) -> bool {
     if upkeep == "close" {
         laptop.close(&CloseInvitation { fleet: None, invitation: own.to_string() }).await.unwrap();
     } else {
-        let mut assignment = AssignMember {
+        let assignment = AssignMember {
             member: id_of(1),
             name: (upkeep == "rename").then(|| "other".to_owned()),
             tags: (upkeep == "retag").then(|| vec!["other".to_owned()]),

@@ -24,7 +24,7 @@ impl Finding {
         let (counted, others): (Vec<_>, Vec<_>) = claims.iter().cloned().partition(counts);
         let caveats = counted.iter().filter(|_| required.is_empty()).filter_map(caveat).collect();
         let summarize = |claims| {
-            let mut appraisal = Appraisal { claims, ..Default::default() };
+            let appraisal = Appraisal { claims, ..Default::default() };
             appraisal.summary(required)
         };
         Self { summary: summarize(counted), others: summarize(others), caveats }

@@ -188,7 +188,6 @@ async fn view(
             };
             (*time_ms, name.clone(), checked.to_owned())
         }
-        _ => return Err(broken("unknown anchor type".into())),
     };
     let time = Stamp::from(Wall(time_ms));
     Ok(AnchorView { kind: anchor.kind.clone(), size: head.size, time, by, checked })
