@@ -115,7 +115,6 @@ pub(crate) enum Command {
     Drain(drain::DrainArgs),
     Restart(restart::RestartArgs),
     Info(info::InfoArgs),
-    #[command(alias = "peers")]
     Status(status::StatusArgs),
     #[command(subcommand)]
     Wait(wait::Condition),
@@ -138,7 +137,6 @@ pub(crate) enum Command {
     Name(name::NameCommand),
     // DISCOVERY
     Find(find::FindArgs),
-    #[command(alias = "lookup")]
     Resolve(resolve::ResolveArgs),
     Publish(publish::PublishArgs),
     #[command(subcommand)]
@@ -174,7 +172,6 @@ pub(crate) enum Command {
     Listen(listen::ListenArgs),
     Send(send::SendArgs),
     Outbox(send::OutboxArgs),
-    #[command(alias = "inbox")]
     Recv(recv::RecvArgs),
     #[command(subcommand)]
     Topic(topic::TopicCommand),

@@ -52,7 +52,7 @@ pub(crate) struct ExposeArgs {
 #[derive(Debug, Subcommand)]
 enum ExposeCommand {
     /// List exposed services
-    #[command(alias = "ls", after_help = help_text!("expose-list"))]
+    #[command(after_help = help_text!("expose-list"))]
     List,
     /// Restart a service's command, after an edit or with a new key
     #[command(after_help = help_text!("expose-restart"))]

@@ -30,7 +30,7 @@ const OUTRANKED: &str = "note: the token was ignored, because this agent was ren
 pub(crate) struct JoinFlags {
     /// Join a fleet: a token from `homing fleet invite` or a code from `homing fleet trust-issuer`, a
     /// file that contains it and is then watched, or - for standard input [default: $HOMING_JOIN or $HOMING_JOIN_FILE]
-    #[arg(long, value_name = "TOKEN", alias = "join-file")]
+    #[arg(long, value_name = "TOKEN")]
     join: Option<String>,
     /// Drop this agent from the fleet's member lists soon after it stops
     #[arg(long)]

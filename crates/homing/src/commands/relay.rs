@@ -40,7 +40,7 @@ pub(crate) struct ServeArgs {
     #[arg(long, value_name = "PORT")]
     quic_port: Option<u16>,
     /// The host name or IP that agents connect to [default: the first public address found]
-    #[arg(long, value_name = "HOST", alias = "host")]
+    #[arg(long, value_name = "HOST")]
     hostname: Option<String>,
     /// The URL that agents use, if a proxy or a mapped port is in front of the relay
     #[arg(long, value_name = "URL")]

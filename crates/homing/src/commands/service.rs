@@ -47,7 +47,7 @@ enum ServiceCommand {
     #[command(after_help = help_text!("service-status"))]
     Status(RoleArg),
     /// Stop and delete the unit, keeping the key and data
-    #[command(alias = "uninstall", after_help = help_text!("service-remove"))]
+    #[command(after_help = help_text!("service-remove"))]
     Remove(RoleArg),
     /// Print the units for a distribution package as a JSON object of paths and contents
     #[command(hide = true)]

@@ -53,7 +53,7 @@ pub(crate) struct ShareArgs {
 #[derive(Debug, Subcommand)]
 enum ShareCommand {
     /// List what this agent lends and borrows
-    #[command(alias = "ls", after_help = help_text!("share-list"))]
+    #[command(after_help = help_text!("share-list"))]
     List,
     /// Give a share a new end, and keep its limits
     #[command(after_help = help_text!("share-extend"))]
@@ -65,7 +65,7 @@ enum ShareCommand {
         expires: Duration,
     },
     /// End shares and close their open streams
-    #[command(alias = "rm", after_help = help_text!("share-end"))]
+    #[command(after_help = help_text!("share-end"))]
     End(Selection),
 }
 

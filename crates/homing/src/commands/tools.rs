@@ -190,7 +190,7 @@ pub(crate) fn schema(session: &Session, args: &SchemaArgs) -> Outcome {
     }
     if wanted(Part::Commands) {
         all["commands"] = command_facts(&help::command(), None);
-        all["aliases"] = aliases()
+        all["aliases"] = ALIASES
             .into_iter()
             .map(|(alias, command)| json!({"alias": alias, "command": command}))
             .collect();
@@ -204,23 +204,9 @@ pub(crate) fn schema(session: &Session, args: &SchemaArgs) -> Outcome {
     Ok(OK)
 }
 
-/// Lists every alternative spelling of a command, with the command it stands for.
-fn aliases() -> Vec<(String, String)> {
-    fn collect(parent: &clap::Command, path: &str, into: &mut Vec<(String, String)>) {
-        for sub in parent.get_subcommands() {
-            let name = format!("{path}{}", sub.get_name());
-            into.extend(
-                sub.get_all_aliases().map(|alias| (format!("{path}{alias}"), name.clone())),
-            );
-            collect(sub, &format!("{name} "), into);
-        }
-    }
-    // clap cannot express an alias at another level of the command tree.
-    let others = [("daemon start", "up"), ("daemon stop", "down"), ("untrust", "trust revoke")];
-    let mut all = Vec::from(others.map(|(alias, command)| (alias.to_owned(), command.to_owned())));
-    collect(&help::command(), "", &mut all);
-    all
-}
+/// The other spellings of commands, each with the command that it stands for.
+const ALIASES: [(&str, &str); 3] =
+    [("daemon start", "up"), ("daemon stop", "down"), ("untrust", "trust revoke")];
 
 /// Returns the visible command tree with its arguments.
 ///
@@ -282,7 +268,7 @@ fn table(part: Part) -> String {
             .render(),
         Part::Commands => {
             let mut rows = command_rows(&help::command(), "homing");
-            for (alias, command) in aliases() {
+            for (alias, command) in ALIASES {
                 let alias = format!("homing {alias}");
                 if !rows.iter().any(|row| row.0 == alias) {
                     rows.push((alias, format!("Same as `homing {command}`")));

@@ -122,23 +122,11 @@ fn help_explains_a_command_and_never_runs_it() {
 }
 
 #[test]
-fn silent_aliases_are_accepted() {
-    let home = Home::new();
-    for alias in [["untrust", "x"], ["lookup", "x"], ["peers", "x"]] {
-        let args: Vec<_> =
-            if alias[0] == "untrust" { vec!["untrust", "x", "--yes"] } else { alias.into() };
-        assert_eq!(home.failure(&args)["code"], "daemon_not_running", "{alias:?}");
-    }
-}
-
-#[test]
 fn the_schema_lists_aliases_that_work() {
     let home = Home::new();
     let schema = home.json(&["schema"]);
     let aliases = schema["aliases"].as_array().unwrap();
-    for (alias, command) in [("peers", "status"), ("inbox", "recv"), ("untrust", "trust revoke")] {
-        assert!(aliases.iter().any(|entry| entry["alias"] == alias && entry["command"] == command));
-    }
+    assert!(aliases.iter().any(|it| it["alias"] == "untrust" && it["command"] == "trust revoke"));
     for entry in aliases {
         let words: Vec<_> = entry["alias"].as_str().unwrap().split(' ').chain(["--help"]).collect();
         assert_eq!(home.run(&words).code, 0, "{entry}");

@@ -10,7 +10,7 @@ const UP: [&str; 3] = ["up", "--listen", "127.0.0.1:0"];
 
 /// Lists the exposed services as `NAME:SOURCE`.
 fn sources(home: &Home) -> Vec<String> {
-    let list = home.json(&["expose", "ls"]);
+    let list = home.json(&["expose", "list"]);
     let row = |service: &Value| {
         format!("{}:{}", service["name"].as_str().unwrap(), service["source"].as_str().unwrap())
     };

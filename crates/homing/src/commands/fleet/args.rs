@@ -77,13 +77,13 @@ pub(super) enum FleetCommand {
     #[command(after_help = help_text!("fleet-leave"))]
     Leave(Selection),
     /// List this agent's fleets
-    #[command(alias = "ls", after_help = help_text!("fleet-list"))]
+    #[command(after_help = help_text!("fleet-list"))]
     List,
     /// Show a fleet's ID, relays, invitations, delegates, removals and size
-    #[command(alias = "invitations", after_help = help_text!("fleet-show"))]
+    #[command(after_help = help_text!("fleet-show"))]
     Show(Selection),
     /// List members with their tags, location and version
-    #[command(alias = "status", after_help = help_text!("fleet-members"))]
+    #[command(after_help = help_text!("fleet-members"))]
     Members {
         #[command(flatten)]
         selection: Selection,
@@ -95,7 +95,7 @@ pub(super) enum FleetCommand {
         watch: bool,
     },
     /// List who has signed which change, and the earlier policies
-    #[command(alias = "history", after_help = help_text!("fleet-log"))]
+    #[command(after_help = help_text!("fleet-log"))]
     Log(Selection),
     /// Give a member another name
     #[command(after_help = help_text!("fleet-rename"))]
@@ -121,10 +121,10 @@ pub(super) enum FleetCommand {
     #[command(subcommand, arg_required_else_help = true)]
     Policy(PolicyCommand),
     /// List, add, trust or remove the fleet's relays
-    #[command(subcommand, alias = "relays", arg_required_else_help = true)]
+    #[command(subcommand, arg_required_else_help = true)]
     Relay(RelayCommand),
     /// Remove members and close their streams
-    #[command(alias = "rm", after_help = help_text!("fleet-remove"))]
+    #[command(after_help = help_text!("fleet-remove"))]
     Remove {
         /// Names, addresses or node IDs
         #[arg(required_unless_present = "away", value_name = "AGENT")]
@@ -181,7 +181,7 @@ pub(super) enum FleetCommand {
     #[command(after_help = help_text!("fleet-export"))]
     Export(Selection),
     /// Publish exported changes, or install a delegate key
-    #[command(alias = "apply", after_help = help_text!("fleet-import"))]
+    #[command(after_help = help_text!("fleet-import"))]
     Import {
         /// The file, or - for standard input
         file: PathBuf,
@@ -243,7 +243,7 @@ pub(super) enum PolicyCommand {
         /// The service or port
         service: Service,
         /// Test this file instead of the current policy
-        #[arg(long, value_name = "FILE", alias = "file")]
+        #[arg(long, value_name = "FILE")]
         policy: Option<PathBuf>,
         /// Test a call of this MCP tool
         #[arg(long)]
@@ -260,7 +260,7 @@ pub(super) enum PolicyCommand {
 #[derive(Debug, Subcommand)]
 pub(super) enum RelayCommand {
     /// List the relays with their state at this agent
-    #[command(alias = "ls", after_help = help_text!("fleet-relay-list"))]
+    #[command(after_help = help_text!("fleet-relay-list"))]
     List(Selection),
     /// Add a relay, or replace the pin of a listed one
     #[command(after_help = help_text!("fleet-relay-add"))]
@@ -282,7 +282,7 @@ pub(super) enum RelayCommand {
     #[command(after_help = help_text!("fleet-relay-complete"))]
     Complete,
     /// Remove a relay, so that members move to the others
-    #[command(alias = "rm", after_help = help_text!("fleet-relay-remove"))]
+    #[command(after_help = help_text!("fleet-relay-remove"))]
     Remove {
         /// Its URL, or its host and port
         relay: String,
@@ -393,7 +393,7 @@ pub(super) struct InviteArgs {
     #[arg(long)]
     pub(super) ephemeral: bool,
     /// Admit at most this many agents [default: no limit]
-    #[arg(long, value_name = "N", alias = "max-uses")]
+    #[arg(long, value_name = "N")]
     pub(super) uses: Option<u32>,
     /// The member that counts the uses; it must be online for agents to join [default: this agent]
     #[arg(long, value_name = "AGENT", requires = "uses")]

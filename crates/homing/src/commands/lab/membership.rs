@@ -29,7 +29,6 @@ pub(crate) struct MembershipArgs {
     /// Number of concurrent members, 10 to 20000
     #[arg(
         long,
-        alias = "agents",
         value_name = "N",
         default_value_t = 1_000,
         value_parser = clap::value_parser!(u16).range(10..=20_000)
@@ -39,7 +38,7 @@ pub(crate) struct MembershipArgs {
     #[arg(long, value_name = "SHARE", default_value = "100%", value_parser = share)]
     turnover: f64,
     /// Share of the members that attack the others, up to 50%
-    #[arg(long, alias = "adversaries", value_name = "SHARE", default_value = "10%", value_parser = share)]
+    #[arg(long, value_name = "SHARE", default_value = "10%", value_parser = share)]
     hostile: f64,
     /// Simulated time, 1m to 10h
     #[arg(long, value_name = "TIME", default_value = "1h")]

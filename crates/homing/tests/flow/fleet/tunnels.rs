@@ -177,7 +177,7 @@ fn a_caller_stays_with_one_member_of_a_sticky_service_until_it_drains() {
     for mode in ["--http", "--tcp"] {
         let Fleet { admin, .. } = &Fleet::new();
         let [one, two] = ["one", "two"].map(|name| worker(admin, name, &["--sticky", mode]));
-        assert_eq!(one.json(&["expose", "ls"])["services"][0]["sticky"], true);
+        assert_eq!(one.json(&["expose", "list"])["services"][0]["sticky"], true);
         let gateway = gateway(admin);
         let (_forward, port) = forward(admin, TO_TAG);
         let call = |number| match number % 3 {
