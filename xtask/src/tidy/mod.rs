@@ -59,7 +59,7 @@ const RULES: &[Rule] = &[
     },
     Rule {
         name: "allow-list",
-        reason: "the types and the protocols must stay small enough to review, so each dependency needs a justification",
+        reason: "the crates without I/O must stay small enough to review, so each dependency needs a justification",
         check: crates::allow_list,
     },
     Rule {
