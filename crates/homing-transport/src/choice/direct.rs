@@ -316,8 +316,13 @@ impl Choice {
         let is_relapse = now.since(self.since) < RELAPSE + 16 * rtt;
         self.last_stay =
             if is_relapse { (2 * self.last_stay).clamp(least, STAY_MAX) } else { least };
+
+        // The stay must outlast the move, but need not begin after it. The answer that gave `rtt`
+        // may have waited a second for a new connection to the relay, and eight such round trips
+        // on top would double the stay. Test: `a_late_answer_does_not_double_the_stay`.
         let move_time = MOVE_TIME + 8 * rtt;
-        let length = (move_time + self.last_stay).min(STAY_MAX);
+        let length = (MOVE_TIME + self.last_stay).max(move_time + STAY_MIN).min(STAY_MAX);
+
         let rate_before = self.gauge.limit().filter(|_| fault != PathFault::Silent);
         self.stay = Some(Stay::new(now, now.after(length), rate_before));
         self.moving_until = now.after(move_time);

@@ -112,6 +112,13 @@ fn a_healthy_path_needs_no_action_and_no_timer() {
 }
 
 #[test]
+fn a_late_answer_does_not_double_the_stay() {
+    let World { mut choice, now, .. } = World::new();
+    choice.leave(now, PathFault::Lossy, Duration::from_secs(1));
+    assert_eq!(choice.actions[0], Action::Tell(PathFault::Lossy, Duration::from_secs(10)));
+}
+
+#[test]
 fn a_bad_path_is_left_with_its_reason_and_taken_again_once_it_heals() {
     let faults = [
         (Path::Dead, PathFault::Silent),
