@@ -158,11 +158,6 @@ impl AgentHandle {
                 });
                 return Some(problem::ambiguous(name, dated.await.ok()?, now.wall));
             }
-            Failure::Offline { peer, .. } => {
-                let key = self.query(Agent::key).await.ok()?;
-                let is_old = key.certificate.is_some() && key.readers.get(&peer) == Some(&false);
-                return is_old.then(|| problem::keys::too_old(subject));
-            }
             Failure::NotTrusted { peer, .. } | Failure::Refused { peer, .. } => {
                 self.query(move |agent| agent.peer(now, peer)).await.ok()?
             }

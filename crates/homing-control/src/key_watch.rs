@@ -60,19 +60,13 @@ fn set_ended(view: &KeyView, health: &Health) -> bool {
 /// Updates the items. Their readers call this, so it costs nothing while the agent is idle.
 #[boxed]
 pub async fn check(agent: &AgentHandle, health: &Health, home: &Home) -> Result<(), ApiError> {
-    let now = agent.now();
-    let read = agent.query(move |agent| {
-        let view = agent.key();
-        (too_old(agent, now, &view), view)
-    });
-    let (old, view) = read.await?;
+    let view = agent.query(Agent::key).await?;
     set_ended(&view, health);
     let waiting = [(view.statements.len(), "peer"), (view.memberships.len(), "fleet")];
     let waiting = waiting.into_iter().filter(|(count, _)| *count > 0);
     health.set_all("key_unconfirmed", waiting.map(|(count, noun)| words::count(count, noun)));
     let remedy = |epoch| format!("issue another: {HOMING} key issue --root FILE --epoch {epoch}");
     health.set_all("key_epoch_missed", missed_epoch(&view, home).into_iter().map(remedy));
-    health.set("key_unsupported", !old.is_empty(), || old.join(", "));
     let running = Generation::of(view.certificate.as_ref());
     let is_newer = identity_file::load(&home.identity())
         .is_ok_and(|key| key.node_id() == agent.node_id && key.generation() > running);
@@ -96,14 +90,4 @@ fn keep_latest_epoch(seen: Option<Generation>, home: &Home) -> Option<Generation
         let _ = disk::replace_file(&path, seen.to_string().as_bytes());
     }
     saved.max(seen)
-}
-
-/// Names the peers and relays that refuse this agent's working key.
-fn too_old(agent: &Agent, now: Now, view: &KeyView) -> Vec<String> {
-    let old = view.readers.iter().filter(|(_, reads)| view.certificate.is_some() && !**reads);
-    old.map(|(peer, _)| agent.peer(now, *peer))
-        .filter(|peer| view.seeds.contains(&peer.node_id) || peer.trust.state != TrustState::None)
-        .map(|peer| summary_of(&peer).label())
-        .take(NAMED_MAX)
-        .collect()
 }

@@ -10,7 +10,7 @@ use minicbor::bytes::ByteVec;
 use minicbor::{Decode, Encode};
 
 use crate::limits::INTRODUCTION_BYTES_MAX;
-use crate::message::{Candidates, Hello, Sought};
+use crate::message::{Candidates, Hello};
 
 const WELCOME_AAD: &[u8] = b"homing welcome v1";
 
@@ -23,51 +23,6 @@ pub enum IntroductionMessage {
     /// Delivers a step of this member.
     #[n(2)]
     From(#[n(0)] NodeId, #[n(1)] Step),
-    /// Looks for members on behalf of one that has no relay. Only version 0.4 sends it.
-    #[n(3)]
-    Search(#[n(0)] Search),
-    /// Carries an answer back to that member.
-    #[n(4)]
-    Found(#[n(0)] Found),
-}
-
-/// A question that spreads over the links between members. It contains no address.
-#[derive(Clone, Debug, PartialEq, Encode, Decode)]
-#[cbor(map)]
-pub struct Search {
-    /// A random number, by which each node passes it on only once.
-    #[n(1)]
-    pub id: u64,
-    /// The fleet in which it spreads.
-    #[n(2)]
-    pub fleet: FleetId,
-    /// Who should answer.
-    #[n(3)]
-    pub sought: Sought,
-    /// The caller's main door.
-    #[n(4)]
-    pub endpoint: InstanceId,
-    /// The nodes before the sender, starting with the caller.
-    #[n(5)]
-    pub path: Vec<NodeId>,
-}
-
-/// A member's answer to a search.
-#[derive(Clone, Debug, PartialEq, Encode, Decode)]
-#[cbor(map)]
-pub struct Found {
-    /// The fleet of the search.
-    #[n(1)]
-    pub fleet: FleetId,
-    /// The nodes that follow the receiver, the next one last.
-    #[n(2)]
-    pub path: Vec<NodeId>,
-    /// The member's record.
-    #[n(3)]
-    pub record: ByteVec,
-    /// Its signed [`Welcome`], of which only the addresses count.
-    #[n(4)]
-    pub welcome: ByteVec,
 }
 
 /// A caller's request, or an answer to it.

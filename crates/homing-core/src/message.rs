@@ -158,19 +158,9 @@ pub struct Hello {
     #[n(7)]
     pub brief: Option<bool>,
     /// Whether the sender is a gossip leaf, which takes no gossip and leaves it to public nodes to
-    /// spread its record. Absent in versions that know no leaves.
+    /// spread its record.
     #[n(8)]
     pub leaf: Option<bool>,
-    /// Whether the sender reads [`Message::Availability`] and [`Message::Keeper`].
-    #[n(9)]
-    pub availability: Option<bool>,
-    /// Whether the sender reads key certificates and [`Message::Keys`].
-    #[n(10)]
-    pub certificates: Option<bool>,
-    /// Whether the sender keeps candidates that arrive early, and reads [`Message::Introduction`]
-    /// and [`Message::Pace`].
-    #[n(11)]
-    pub early: Option<bool>,
     /// A first [`Message::Pace`].
     #[n(12)]
     pub pace: Option<u32>,
@@ -214,17 +204,6 @@ pub struct EndpointProof {
     /// The other endpoint key of the same run.
     #[n(2)]
     pub endpoint: InstanceId,
-}
-
-/// Who should answer a search.
-#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Encode, Decode)]
-pub enum Sought {
-    /// The member with this ID or address, or those that claim this name.
-    #[n(1)]
-    Member(#[n(0)] LookupKey),
-    /// The members with this tag.
-    #[n(2)]
-    Tag(#[n(0)] Name),
 }
 
 /// The key to look up.

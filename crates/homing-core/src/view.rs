@@ -178,8 +178,4 @@ pub struct KeyView {
     pub statements: Vec<SignedStatement>,
     /// The memberships that wait for it.
     pub memberships: Vec<Membership>,
-    /// Whether each node that has been linked in this run can read certificates.
-    pub readers: BTreeMap<NodeId, bool>,
-    /// The relays and other nodes that this agent joins through, whether or not they are linked.
-    pub seeds: Vec<NodeId>,
 }

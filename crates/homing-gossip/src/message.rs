@@ -11,7 +11,7 @@
 
 use homing_types::{NodeId, Seq, Wall, sign1};
 
-use super::value::{Value, is_generation, prefix};
+use super::value::{Value, prefix};
 
 /// Bytes of an [`Item`]: prefix 8, sequence 8, mark 4.
 pub const ITEM_BYTES: usize = 20;
@@ -42,26 +42,6 @@ pub enum Message<W> {
     Prune,
     /// One step of a reconciliation.
     Ranges(Ranges),
-}
-
-impl<W: AsRef<[u8]>> Message<W> {
-    /// Leaves out what working keys have signed, which an older version would take for forgeries.
-    /// Returns `None` if nothing is left.
-    #[must_use]
-    pub fn without_certified(mut self) -> Option<Self> {
-        let left = match &mut self {
-            Self::Push(records) | Self::Records(records) => {
-                records.retain(|record| !sign1::is_certified(record.wire.as_ref()));
-                records.len()
-            }
-            Self::Have { items, .. } => {
-                items.retain(|item| !is_generation(item.sequence));
-                items.len()
-            }
-            _ => return Some(self),
-        };
-        (left > 0).then_some(self)
-    }
 }
 
 /// A record in transit.

@@ -80,7 +80,7 @@ pub(super) fn announced(rank: Rank) -> Seq {
 }
 
 /// Returns whether an announced number is a generation.
-pub(super) fn is_generation(announced: Seq) -> bool {
+fn is_generation(announced: Seq) -> bool {
     announced.0 & GENERATION_BIT != 0
 }
 

@@ -98,8 +98,6 @@ items! {
         "the key file has a later key than the running daemon", "use it: " HOMING " restart";
     "key_unconfirmed" Warning after 0, None,
         "trust from an earlier key is waiting to be reinstated", "review it: " HOMING " key confirm";
-    "key_unsupported" Warning after 0, None,
-        "a peer or relay is too old to accept this agent's working key", "upgrade Homing there";
     "relay_unreachable" Warning after 3, None,
         "no relay is reachable", "check the connection: " HOMING " netcheck";
     "relay_degraded" Info after 10, Some("relay_unreachable"),

@@ -38,12 +38,6 @@ pub(crate) fn retired(what: &str) -> ApiError {
         .hint("ask its owner for the new address")
 }
 
-pub(crate) fn too_old(what: &str) -> ApiError {
-    ApiError::new(Code::VersionIncompatible, format!("{what} cannot verify this agent's key"))
-        .why("when it was last connected, it ran a version that does not accept working keys")
-        .hint("upgrade Homing there")
-}
-
 /// Explains why a peer cannot be called, if that is a retirement or an unconfirmed grant.
 pub fn of_peer(what: &str, peer: &PeerView) -> Option<ApiError> {
     if peer.record.as_ref().is_some_and(Record::is_retirement) {

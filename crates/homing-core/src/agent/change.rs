@@ -81,8 +81,8 @@ pub(crate) enum Change {
     ProbePeer(NodeId),
     /// Find out within seconds whether a peer's links still work.
     DoubtPeer(NodeId),
-    /// Send our candidates again, because the peer may have ignored them so far.
-    ResendCandidates(NodeId),
+    /// Send our candidates to a peer that is admitted, unless it has them.
+    SendCandidates(NodeId),
     /// A peer that is not admitted has sent its candidates.
     CandidatesOffered(NodeId),
     /// Give a message to its protocol again, because what it was waiting for has happened.

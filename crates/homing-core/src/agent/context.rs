@@ -86,14 +86,7 @@ impl<'a, P> Context<'a, P> {
         self.effects.outputs.push_back(output);
     }
 
-    pub(crate) fn send(&mut self, link: LinkId, mut message: Message) {
-        // An older version would take a certified record for misbehaviour.
-        if let Message::Records(records) | Message::Answer(LookupResponse { records, .. }) =
-            &mut message
-            && self.connections.predates_certificates(link)
-        {
-            records.retain(|record| !sign1::is_certified(record));
-        }
+    pub(crate) fn send(&mut self, link: LinkId, message: Message) {
         *self.counters().messages_out.entry(message.kind()).or_default() += 1;
         self.output(Output::Send { link, message });
     }

@@ -145,7 +145,7 @@ impl Context<'_, Directory> {
         self.emit(Change::KeyReplaced { record: Box::new(record.clone()), was_stolen });
     }
 
-    /// Sends a retirement to every linked node that can read it, and applies it here.
+    /// Sends a retirement to every linked node, and applies it here.
     pub(crate) fn retire(&mut self, tombstone: Record) -> Outcome {
         if !tombstone.is_retirement() {
             return Err(Failure::Invalid("the record does not retire its identity".into()));
@@ -154,7 +154,7 @@ impl Context<'_, Directory> {
             return Err(Failure::Invalid(error.to_string()));
         }
         let best = self.connections.links.peers().filter_map(|p| self.connections.usable_link(p));
-        let links: Vec<_> = best.filter(|link| link.reads_certificates).map(|l| l.id).collect();
+        let links: Vec<_> = best.map(|link| link.id).collect();
         for link in &links {
             self.send(*link, Message::Records(vec![tombstone.bytes().to_vec().into()]));
         }

@@ -138,8 +138,8 @@ pub(super) fn to_main_door(state: &State, peer: NodeId) -> Option<Route> {
 
 /// Returns how long to wait before the first dial of a main door, so that only one side dials.
 pub(super) fn main_dial_delay(state: &State, peer: NodeId) -> Duration {
-    let early = state.connections.links.of(peer).filter(|link| link.introduction.may_be_early);
-    let link = early.max_by_key(|link| link.dial).filter(|_| state.fleets.is_contact(peer));
+    let links = state.connections.links.of(peer);
+    let link = links.max_by_key(|link| link.dial).filter(|_| state.fleets.is_contact(peer));
     match link {
         Some(link) if link.dial.is_some() => Duration::ZERO,
         Some(_) if !state.requests.needs_link(peer) => MAIN_DIAL_BY_CALLER,

@@ -95,8 +95,6 @@ impl Agent {
             missed_epoch: self.missed_epoch(),
             statements: state.statements.unconfirmed().cloned().collect(),
             memberships: state.fleets.machine.withheld().cloned().collect(),
-            readers: state.keys.readers.clone(),
-            seeds: state.dialer.seeds.iter().filter_map(|seed| seed.peer).collect(),
         }
     }
 

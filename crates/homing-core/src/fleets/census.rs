@@ -181,13 +181,8 @@ impl Fleets {
     fn matches_carrier(&self, now: Now, id: FleetId) -> bool {
         let directory = &self.fleets[&id].directory;
         self.seeds_of(id).filter(|seed| self.is_carrying_seed(id, *seed)).any(|seed| {
-            let peer = &self.peers[&seed];
-            if self.knows_census(seed) {
-                let theirs = peer.censuses.get(&id);
-                return theirs.is_some_and(|(it, _)| directory.count(now.wall) >= it.members);
-            }
-            let theirs = peer.member_counts.get(&id).copied().flatten();
-            theirs.is_some_and(|count| (1..=directory.len()).contains(&(count as usize)))
+            let theirs = self.peers[&seed].censuses.get(&id);
+            theirs.is_some_and(|(census, _)| directory.count(now.wall) >= census.members)
         })
     }
 
@@ -218,14 +213,10 @@ impl Fleets {
                 >= census.members as usize
     }
 
-    fn knows_census(&self, node: NodeId) -> bool {
-        self.peers.get(&node).is_some_and(|peer| peer.revision >= 6)
-    }
-
     /// Tells a peer how this carrier's list stands. A count waits until their ledgers agree, because
     /// the peer's may show that the list is incomplete.
     pub(super) fn send_census(&mut self, to: NodeId, id: FleetId) {
-        let fleet = self.fleets.get(&id).filter(|_| self.public && self.knows_census(to));
+        let fleet = self.fleets.get(&id).filter(|_| self.public && self.has_greeted(to));
         let Some(latest) = fleet.map(|it| it.census.latest) else { return };
         if self.is_incomplete(id) || (latest.is_some() && self.peers[&to].synced.contains(&id)) {
             self.send(to, id, Exchange::Census(latest));

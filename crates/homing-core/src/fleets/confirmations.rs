@@ -196,16 +196,12 @@ impl Fleets {
     }
 
     fn send_confirmations(&mut self, to: NodeId, id: FleetId, notices: &[Notice]) {
-        if self.knows_confirmations(to) {
+        if self.has_greeted(to) {
             for page in notices.chunks(PAGE_MEMBERS_MAX) {
                 let page = page.iter().map(|notice| notice.bytes().to_vec().into()).collect();
                 self.send(to, id, Exchange::Confirm(page));
             }
         }
-    }
-
-    pub(super) fn knows_confirmations(&self, node: NodeId) -> bool {
-        self.peers.get(&node).is_some_and(|peer| peer.revision >= 1)
     }
 
     pub(super) fn on_unconfirmed(&mut self, now: Now, from: NodeId, id: FleetId, page: &[ByteVec]) {
@@ -263,7 +259,7 @@ impl Member {
         notice.issued() < self.membership.notice().issued()
     }
 
-    /// Returns whether it has renewed since a notice was signed without using it, as version 0.1 does.
+    /// Returns whether it has renewed since a notice was signed without using it.
     fn ignores(&self, notice: &Notice) -> bool {
         self.membership.from > notice.signed().after(ROUND) && !self.has_moved_on_from(notice)
     }

@@ -20,10 +20,6 @@ use super::wire::{Edition, Exchange, Listing};
 use super::{Fleets, Interest, is_provisional};
 
 impl Fleets {
-    pub(super) fn knows_copies(&self, node: NodeId) -> bool {
-        self.peers.get(&node).is_some_and(|peer| peer.revision >= 5)
-    }
-
     pub(super) fn administrators(&self, id: FleetId) -> impl Iterator<Item = NodeId> {
         self.following_hubs(id)
             .filter(move |(_, peer)| peer.administers.contains(&id))
@@ -32,8 +28,7 @@ impl Fleets {
 
     /// Returns whether one side is a carrier and the other its client. Carriers report to each other.
     fn exchanges_copies(&self, id: FleetId, node: NodeId) -> bool {
-        self.knows_copies(node)
-            && self.follows(node, id)
+        self.follows(node, id)
             && if self.public {
                 !self.peers[&node].info.public
             } else {

@@ -93,23 +93,4 @@ impl Fleets {
         };
         self.confirm(now, notices);
     }
-
-    /// Gives a relay that has lost its store the members that this administrator knows, if it is too
-    /// old to ask for copies.
-    pub(super) fn restock(&mut self, now: Now, to: NodeId, id: FleetId) {
-        let (fleet, is_seed) = (&self.fleets[&id], self.is_seed(id, to) && !self.knows_copies(to));
-        let Some(peer) = self.peers.get_mut(&to).filter(|_| fleet.administered && is_seed) else {
-            return;
-        };
-        let Some(theirs) = peer.member_counts.get_mut(&id).and_then(Option::take) else { return };
-        let lasting = fleet.directory.iter().filter(|member| {
-            !member.left
-                && !member.membership.is_ephemeral()
-                && fleet.directory.can_return(now.wall, member)
-        });
-        let lasting: Vec<_> = lasting.map(|member| member.membership.clone()).collect();
-        if (theirs as usize) < lasting.len() {
-            self.send_memberships(to, id, &lasting);
-        }
-    }
 }

@@ -22,8 +22,7 @@ impl Fleets {
 
     pub(super) fn send_departure(&mut self, id: FleetId, proof: Option<&ByteVec>) {
         for node in self.followers(id).map(|(node, _)| node).collect::<Vec<_>>() {
-            let proof = proof.filter(|_| self.knows_reports(node)).cloned();
-            self.send(node, id, proof.map_or(Exchange::Leave, Exchange::Departure));
+            self.send(node, id, proof.cloned().map_or(Exchange::Leave, Exchange::Departure));
         }
     }
 

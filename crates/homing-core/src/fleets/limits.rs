@@ -45,15 +45,13 @@ pub const BATCH_BYTES_MAX: usize = 48 * 1_024;
 pub const SYNC_BYTES_MAX: usize = 4 * LEDGER_BYTES_MAX;
 /// Names whose changes are pushed to one peer, and likewise tags; the oldest is dropped.
 pub const WATCHES_MAX: usize = 1_024;
-/// The same at a node whose revision is below 4.
-pub const WATCHES_OLD_MAX: usize = 256;
 /// Tags that an agent follows per fleet; the least recently used is dropped.
 pub const TAGS_MAX: usize = 32;
 /// Members that an agent knows per tag; those that run come first.
 pub const REPLICAS_MAX: usize = 768;
-/// Members of a tag beyond which a relay lists only those that run. Older callers read no more.
+/// Members of a tag beyond which a relay lists only those that run.
 pub const LISTED_STOPPED_MAX: usize = 256;
-/// Pages that are fetched for one tag. An older relay sends the whole roster.
+/// Pages that are fetched for one tag. A seed that is not a relay sends the whole roster.
 pub const TAG_PAGES_MAX: usize = 256;
 /// How long a tag is followed after its last use.
 pub const TAG_IDLE: Duration = Duration::from_secs(600);

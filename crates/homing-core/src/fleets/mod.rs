@@ -209,7 +209,7 @@ struct Peer {
     listed_as: Option<Vec<RelayRef>>,
     /// This agent's fleets that it does not serve, because it is the relay of another.
     foreign: BTreeSet<FleetId>,
-    /// Whether it has sent a hello. Older versions do not, and tolerate few unknown messages.
+    /// Whether it has sent a hello. A node without fleets does not.
     hello_received: bool,
     hello_sent: bool,
     /// Whether a hello has been answered on the current link.
@@ -222,14 +222,10 @@ struct Peer {
     administers: BTreeSet<FleetId>,
     /// The fleets that it says it looks after.
     looks_after: BTreeSet<FleetId>,
-    /// The members that it knew of each fleet at its first hello; `None` once that is compared.
-    member_counts: BTreeMap<FleetId, Option<u32>>,
     /// The fleets of which it says that it may lack members.
     incomplete: BTreeSet<FleetId>,
     /// The census that it has of each fleet, and whether it has been running since it got that.
     censuses: BTreeMap<FleetId, (wire::Census, bool)>,
-    /// The [`wire::REVISION`] in its hello.
-    revision: u8,
     /// Its memberships that await a notice authorising their signer.
     unverified: Vec<Membership>,
     availability: Availability,
@@ -501,6 +497,10 @@ impl Fleets {
             .iter()
             .filter(|(_, fleet)| fleet.involves(self.me))
             .map(|(id, fleet)| (*id, &**fleet))
+    }
+
+    fn has_greeted(&self, peer: NodeId) -> bool {
+        self.peers.get(&peer).is_some_and(|peer| peer.hello_received)
     }
 
     fn follows(&self, peer: NodeId, id: FleetId) -> bool {

@@ -77,9 +77,8 @@ impl Fleet {
 impl Fleets {
     /// Starts or ends the reports with a peer, according to its latest hello.
     pub(super) fn update_peerings(&mut self, now: Now, node: NodeId) {
-        let carrier = self.peers.get(&node).filter(|peer| {
-            self.public && peer.info.public && self.knows_reports(node) && node != self.me
-        });
+        let carrier =
+            self.peers.get(&node).filter(|peer| self.public && peer.info.public && node != self.me);
         for (id, fleet) in &mut self.fleets {
             let Some(peer) = carrier.filter(|peer| peer.follows.contains_key(id)) else {
                 fleet.end_peering(now, node);
@@ -105,10 +104,6 @@ impl Fleets {
         for peering in self.fleets.values_mut().flat_map(|fleet| fleet.peerings.values_mut()) {
             (peering.acknowledged, peering.owes_any) = (peering.sent, true);
         }
-    }
-
-    pub(super) fn knows_reports(&self, node: NodeId) -> bool {
-        self.peers.get(&node).is_some_and(|peer| peer.revision >= 2)
     }
 
     /// Returns whether a member is linked to this node or to a carrier that reports to it.

@@ -135,7 +135,7 @@ impl Fleets {
         let after = after.unwrap_or(NodeId([0; 32]));
         let mut page =
             Page { after, entries: BTreeMap::new(), left: Vec::new(), next: None, sources: 0 };
-        self.extend_page(now, self.me, id, &mut page, self.listings_after(now, id, after, true));
+        self.extend_page(now, self.me, id, &mut page, self.listings_after(now, id, after));
         let query = Query::new(now, Exchange::List(request.0, after), Need::Answer, Some(page));
         self.start(now, request, query, BTreeSet::from([id]));
         Ok(())
@@ -260,12 +260,12 @@ impl Fleets {
         }
     }
 
-    /// Lists the valid members and, with `absent`, those that can return or have dropped out.
-    fn listings_after(&self, now: Now, id: FleetId, after: NodeId, absent: bool) -> Vec<Listing> {
+    /// Lists the valid members, and those that can return or have dropped out.
+    fn listings_after(&self, now: Now, id: FleetId, after: NodeId) -> Vec<Listing> {
         let directory = &self.fleets[&id].directory;
         let listed = directory.after(after).filter(|member| {
             directory.ledger.check(now.wall, &member.membership).is_ok()
-                || (absent && directory.is_absent(now.wall, member))
+                || directory.is_absent(now.wall, member)
         });
         listed.take(PAGE_MEMBERS_MAX).map(|member| self.listing(now, directory, member)).collect()
     }
@@ -300,8 +300,7 @@ impl Fleets {
         query: u64,
         after: NodeId,
     ) {
-        // Version 0.1 would take a page of absent members for the end of the list.
-        let listings = self.listings_after(now, id, after, self.knows_confirmations(from));
+        let listings = self.listings_after(now, id, after);
         self.send(from, id, Exchange::Members(query, listings));
     }
 

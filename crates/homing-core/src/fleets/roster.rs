@@ -143,7 +143,7 @@ impl Fleets {
 
     /// Returns whether a peer's questions are answered from the roster, with addresses.
     pub(super) fn stands_in_for(&self, now: Now, id: FleetId, asker: NodeId) -> bool {
-        self.stands_in(id) && self.knows_stand_ins(asker) && self.is_valid_member(now, id, asker)
+        self.stands_in(id) && self.is_valid_member(now, id, asker)
     }
 
     /// Answers a lookup. The standbys of a name follow its holder, in case that has died.

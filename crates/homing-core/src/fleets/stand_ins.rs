@@ -47,11 +47,6 @@ pub(crate) fn choose_for_token(members: impl Iterator<Item = (NodeId, Addresses)
 }
 
 impl Fleets {
-    /// Returns whether a linked peer's version knows stand-ins.
-    pub(super) fn knows_stand_ins(&self, node: NodeId) -> bool {
-        self.peers.get(&node).is_some_and(|peer| peer.revision >= 8)
-    }
-
     /// Returns whether a member has been named as a stand-in, and may be one.
     pub(crate) fn is_stand_in(&self, now: Now, id: FleetId, node: NodeId) -> bool {
         self.fleets.get(&id).is_some_and(|fleet| {
@@ -84,7 +79,7 @@ impl Fleets {
 
     /// Returns a stand-in that can be asked now.
     pub(super) fn linked_stand_in(&self, now: Now, id: FleetId) -> Option<NodeId> {
-        self.stand_ins(now, id).find(|node| self.knows_stand_ins(*node) && self.follows(*node, id))
+        self.stand_ins(now, id).find(|node| self.follows(*node, id))
     }
 
     /// Returns how many members share a fleet's relay, or zero if they are too few to matter.
@@ -111,7 +106,7 @@ impl Fleets {
             direct.iter().all(|it| hosts.contains(&it.ip()))
                 && hosts.iter().all(|host| direct.iter().any(|it| it.ip() == *host))
         };
-        self.knows_stand_ins(holder)
+        self.has_greeted(holder)
             && !self.peers[&holder].deposited.get(&id).is_some_and(is_current)
             && self.is_in_sync(holder, id)
             && self.is_valid_member(now, id, self.me)
@@ -251,8 +246,7 @@ impl Fleets {
 
     fn send_list(&mut self, id: FleetId, to: NodeId) {
         let list = self.fleets[&id].stand_ins.clone();
-        let is_understood = self.knows_stand_ins(to);
-        let Some(deposit) = self.deposit_mut(id, to).filter(|_| is_understood) else { return };
+        let Some(deposit) = self.deposit_mut(id, to) else { return };
         let told = deposit.list.replace(list.clone());
         if told.as_ref() == Some(&list) {
             return;

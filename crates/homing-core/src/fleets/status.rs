@@ -124,21 +124,9 @@ impl Fleets {
         self.is_seed(id, node) && self.peers.get(&node).is_some_and(|peer| peer.info.public)
     }
 
-    pub(super) fn knows_statuses(&self, node: NodeId) -> bool {
-        self.peers.get(&node).is_some_and(|peer| peer.revision >= 3)
-    }
-
-    pub(super) fn knows_checks(&self, node: NodeId) -> bool {
-        self.peers.get(&node).is_some_and(|peer| peer.revision >= 4)
-    }
-
-    /// Returns whether a peer is a seed that announces who starts, drains and stops.
-    pub(super) fn is_informed(&self, id: FleetId, node: NodeId) -> bool {
-        self.is_carrying_seed(id, node) && self.knows_statuses(node)
-    }
-
+    /// Lists the seeds that announce who starts, drains and stops.
     pub(super) fn informed_seeds(&self, id: FleetId) -> impl Iterator<Item = NodeId> {
-        self.seeds_of(id).filter(move |node| self.is_informed(id, *node))
+        self.seeds_of(id).filter(move |node| self.is_carrying_seed(id, *node))
     }
 
     pub(super) fn has_informed_seed(&self, id: FleetId) -> bool {
@@ -172,11 +160,7 @@ impl Fleets {
         if self.peers.get(&node).is_some_and(|peer| peer.is_silent) {
             return Status::default();
         }
-        reported.cloned().unwrap_or_else(|| {
-            // The members of a seed that sends no reports could be running unseen.
-            let running = !self.public || self.seeds_of(id).any(|seed| !self.knows_reports(seed));
-            Status { running, ..Status::default() }
-        })
+        reported.cloned().unwrap_or_else(|| Status { running: !self.public, ..Status::default() })
     }
 
     pub(super) fn update_statuses(&mut self, now: Now, node: NodeId) {
@@ -248,7 +232,7 @@ impl Fleets {
             return;
         }
         let (node, status) = (listing.member, Status::of(&listing.presence));
-        let outranked = if listing.holds_name && self.is_informed(id, from) {
+        let outranked = if listing.holds_name && self.is_carrying_seed(id, from) {
             self.fleets[&id].directory.reported_above(node, &status)
         } else {
             Vec::new()

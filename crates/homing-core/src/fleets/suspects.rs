@@ -52,7 +52,6 @@ impl Fleets {
             for seed in self.informed_seeds(id).collect::<Vec<_>>() {
                 // The relay's silence confirms only what it has said before.
                 let asks = is_awaited
-                    && self.knows_checks(seed)
                     && !self.is_reported_running(id, node)
                     && self.suspects.budget.take(now.mono);
                 if asks {
@@ -72,7 +71,7 @@ impl Fleets {
         self.involved().any(|(id, fleet)| {
             fleet.settles_at.is_none()
                 && self.is_reported_running(id, node)
-                && self.informed_seeds(id).any(|seed| self.knows_checks(seed))
+                && self.has_informed_seed(id)
         })
     }
 
@@ -111,7 +110,7 @@ impl Fleets {
             // The caller has missed the news.
             return self.send_status(now, from, id, node);
         }
-        let carriers = fleet.carriers_of(node).filter(|carrier| self.knows_statuses(*carrier));
+        let carriers = fleet.carriers_of(node).filter(|carrier| self.has_greeted(*carrier));
         for carrier in carriers.collect::<Vec<_>>() {
             if self.suspects.budget.take(now.mono) {
                 self.send(carrier, id, Exchange::Suspect(node));

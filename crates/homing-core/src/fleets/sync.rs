@@ -13,7 +13,7 @@ use minicbor::bytes::ByteVec;
 use super::custody::trusted_key;
 use super::limits::{BATCH_BYTES_MAX, CARRIED_MAX, FLEETS_MAX, HANDOVER, SYNC_BYTES_MAX};
 use super::rows::Row;
-use super::wire::{Exchange, FleetHello, FleetMessage, REVISION, Summary};
+use super::wire::{Exchange, FleetHello, FleetMessage, Summary};
 use super::{Fleet, Fleets, FleetsOutput, Interest, Peer, PeerInfo};
 use crate::io::FleetChange;
 
@@ -187,7 +187,6 @@ impl Fleets {
                     name: ledger.name().clone(),
                     digest: ledger.digest(),
                     administers: fleet.administered.then_some(true),
-                    members: fleet.directory.len().try_into().ok().filter(|_| self.public),
                     looks_after: trusted_key(&self.confirmers, ledger).map(|_| true),
                 });
             }
@@ -207,8 +206,7 @@ impl Fleets {
         let shown =
             own.into_iter().chain(lost).take(2 * FLEETS_MAX).filter(|_| kind != HelloKind::Refresh);
         let memberships = shown.map(|membership| membership.bytes().to_vec().into()).collect();
-        let (reply, revision) = (kind == HelloKind::Open, Some(REVISION));
-        let hello = FleetHello { fleets, memberships, reply, revision };
+        let hello = FleetHello { fleets, memberships, reply: kind == HelloKind::Open };
         self.outputs.push_back(FleetsOutput::Send(node, FleetMessage::FleetHello(hello)));
     }
 
@@ -221,7 +219,6 @@ impl Fleets {
         }
         let is_first = !std::mem::replace(&mut peer.hello_answered, true);
         peer.follows = hello.fleets.iter().map(|summary| (summary.fleet, summary.digest)).collect();
-        peer.revision = hello.revision.unwrap_or(0);
         let administered = hello.fleets.iter().filter(|summary| summary.administers == Some(true));
         peer.administers = administered.map(|summary| summary.fleet).collect();
         let wards = hello.fleets.iter().filter(|summary| summary.looks_after == Some(true));
@@ -230,10 +227,6 @@ impl Fleets {
         peer.deposits.retain(|id, _| peer.follows.contains_key(id));
         peer.incomplete.retain(|id| peer.follows.contains_key(id));
         peer.censuses.retain(|id, _| peer.follows.contains_key(id));
-        peer.member_counts.retain(|id, _| peer.follows.contains_key(id));
-        for summary in hello.fleets.iter().filter(|_| peer.info.seed) {
-            peer.member_counts.entry(summary.fleet).or_insert(summary.members);
-        }
         let allowance = if peer.info.seed { CARRIED_MAX } else { FLEETS_MAX };
         for summary in hello.fleets.iter().take(allowance) {
             self.carry(summary.fleet, &summary.name);
@@ -287,7 +280,6 @@ impl Fleets {
             return;
         }
         self.weigh_returned(now, id);
-        self.restock(now, from, id);
         if self.peers.get_mut(&from).is_some_and(|peer| peer.synced.insert(id)) {
             // Until now, the peer may not have known the key that confirmed another member.
             self.correct_claim(now, from, id);

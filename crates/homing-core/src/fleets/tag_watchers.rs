@@ -105,7 +105,7 @@ impl Fleets {
         directory.tagged(tag, after).filter(move |member| {
             (has_room || member.status.running)
                 && (directory.ledger.check(now.wall, &member.membership).is_ok()
-                    || (self.knows_copies(to) && directory.has_place(now.wall, member)))
+                    || directory.has_place(now.wall, member))
         })
     }
 

@@ -4,8 +4,8 @@
 //! member ──Tagged──► relay ──Members, page by page──► member
 //!        ◄─Changed──       for each join, stop, drain and new record, until Unwatch
 //! ```
-//! An older relay is asked for the whole roster instead, and announces nothing. `tag_watchers` is
-//! the relay's side. A stand-in is asked only if no member is known to run, and sends a sample.
+//! A seed that is not a relay is asked for the whole roster, and announces nothing. `tag_watchers`
+//! is the relay's side. A stand-in is asked only if no member is known to run, and sends a sample.
 
 use std::collections::BTreeSet;
 
@@ -201,7 +201,7 @@ impl Fleets {
     }
 
     fn end_watch_at(&mut self, source: Option<NodeId>, id: FleetId, tag: &Name) {
-        if let Some(source) = source.filter(|source| self.knows_statuses(*source)) {
+        if let Some(source) = source.filter(|source| self.has_greeted(*source)) {
             self.send(source, id, Exchange::Unwatch(tag.clone()));
         }
     }
@@ -315,7 +315,8 @@ impl Fleets {
     fn review_tag(&mut self, now: Now, id: FleetId, tag: &Name) {
         let TagWatch { source, due, .. } = self.fleets[&id].tags[tag];
         let seeds = self.seeds_of(id);
-        let best = seeds.max_by_key(|seed| (self.is_informed(id, *seed), Some(*seed) == source));
+        let best =
+            seeds.max_by_key(|seed| (self.is_carrying_seed(id, *seed), Some(*seed) == source));
         let Some(seed) = best.filter(|seed| Some(*seed) != source || due <= now.mono) else {
             return;
         };
@@ -330,10 +331,7 @@ impl Fleets {
         {
             return;
         }
-        let can_resume = is_new_link
-            && !watch.is_incomplete
-            && self.is_informed(id, seed)
-            && self.knows_stand_ins(seed);
+        let can_resume = is_new_link && !watch.is_incomplete && self.is_carrying_seed(id, seed);
         self.end_watch_at(source.filter(|source| *source != seed), id, tag);
         let Some(watch) = self.fleet_mut(id).tags.get_mut(tag) else { return };
         watch.is_listed |= watch.paging.is_some() && due <= now.mono;
@@ -361,7 +359,7 @@ impl Fleets {
         let Some(source) = watch.source else { return };
         watch.paging = Some(Paging { query, after: Some(after), pages, seen: last.seen });
         watch.due = now.mono.after(ROSTER_TIMEOUT);
-        let request = if self.is_informed(id, source) {
+        let request = if self.is_carrying_seed(id, source) {
             Exchange::Tagged(query, tag.clone(), after)
         } else {
             Exchange::List(query, after)
@@ -387,7 +385,7 @@ impl Fleets {
     ) {
         let watch = self.fleet_mut(id).tags.get_mut(tag);
         let Some(mut paging) = watch.and_then(|watch| watch.paging.take()) else { return };
-        let is_informed = self.is_informed(id, from);
+        let is_informed = self.is_carrying_seed(id, from);
         for listing in listings {
             let has_tag = |membership: Membership| membership.tags.contains(tag);
             if is_informed || self.parse(listing.member, &listing.membership).is_ok_and(has_tag) {

@@ -145,7 +145,7 @@ impl Fleets {
 
     fn pass_on_proof(&mut self, proof: &Membership, recipients: Vec<NodeId>) {
         for node in recipients {
-            if self.knows_copies(node) {
+            if self.has_greeted(node) {
                 self.send(node, proof.fleet(), Exchange::Transfer(proof.bytes().to_vec().into()));
             }
         }

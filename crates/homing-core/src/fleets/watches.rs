@@ -5,7 +5,7 @@ use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use homing_types::fleet::{FleetId, Membership};
 use homing_types::{Name, NodeId, Now};
 
-use super::limits::{REPEATS_MAX, WATCHES_MAX, WATCHES_OLD_MAX};
+use super::limits::{REPEATS_MAX, WATCHES_MAX};
 use super::wire::{Exchange, Listing};
 use super::{Fleet, Fleets};
 use crate::message::LookupKey;
@@ -141,9 +141,8 @@ impl Fleets {
         found: &Membership,
         listing: &Listing,
     ) {
-        let max = if self.knows_checks(from) { WATCHES_MAX } else { WATCHES_OLD_MAX };
         let watched = &mut self.fleet_mut(id).watched;
-        if watched.len() >= max {
+        if watched.len() >= WATCHES_MAX {
             // The source has dropped its oldest watch, whichever that was.
             watched.clear();
         }

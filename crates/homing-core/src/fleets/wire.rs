@@ -15,14 +15,6 @@ use super::limits::{
 use crate::io::Presence;
 use crate::message::LookupKey;
 
-/// The revision of this protocol. Revision 1 added confirmations, and absent members in lists.
-/// Revision 2 added reports between carriers, and signed departures. Revision 3 added watches of
-/// tags, and names that follow running members. Revision 4 added checks of any suspected member,
-/// and more watches. Revision 5 added copies, transfers, and absent members in the lists of tags.
-/// Revision 6 added the census. Revision 7 added the addresses of fellows, and searches.
-/// Revision 8 replaced searches with stand-ins, and added resumed watches of tags.
-pub const REVISION: u8 = 8;
-
 /// A message of the fleet protocol.
 #[derive(Clone, Debug, PartialEq, Encode, Decode)]
 pub enum FleetMessage {
@@ -47,9 +39,6 @@ pub struct FleetHello {
     /// Whether the sender asks for a hello in return.
     #[n(3)]
     pub reply: bool,
-    /// The sender's [`REVISION`]; absent means 0.
-    #[n(4)]
-    pub revision: Option<u8>,
 }
 
 /// The state of the sender's ledger.
@@ -68,9 +57,6 @@ pub struct Summary {
     /// Whether the sender administers the fleet, and so asks for its unconfirmed members.
     #[n(4)]
     pub administers: Option<bool>,
-    /// From a public node, the number of memberships that it holds.
-    #[n(5)]
-    pub members: Option<u32>,
     /// Whether the sender looks after the fleet, and so keeps its members' audit logs.
     #[n(6)]
     pub looks_after: Option<bool>,
@@ -222,9 +208,9 @@ pub struct Addresses {
         decode_with = "homing_types::record::decode_direct"
     )]
     pub direct: Vec<SocketAddr>,
-    /// Since when the member has been running there. Revision 7 does not say.
+    /// Since when the member has been running there.
     #[n(2)]
-    pub since: Option<Wall>,
+    pub since: Wall,
 }
 
 /// A member to dial if the relay fails.

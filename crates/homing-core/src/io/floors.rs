@@ -50,14 +50,14 @@ pub(crate) struct Floors {
 }
 
 impl Floors {
-    /// Reads them from a record. That of an older version has only the common one.
+    /// Reads them from a record. One that was signed without named floors has only the common one.
     pub(crate) fn of(record: &Record) -> Self {
         let named = Self::decode(&record.named_floors());
         let whole = named.filter(|it| it.highest() == record.trust_floor);
         whole.unwrap_or(Self { common: record.trust_floor, named: BTreeMap::new() })
     }
 
-    /// Returns the record's trust floor, which an older version applies to every grant.
+    /// Returns the record's trust floor, which applies to every grant if the named ones are missing.
     pub(crate) fn highest(&self) -> Option<Wall> {
         self.named.values().max().copied().max(self.common)
     }

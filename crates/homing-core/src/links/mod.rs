@@ -57,13 +57,10 @@ pub(crate) struct Link {
     pub brief: bool,
     /// The peer's DHT role: server (`true`), client (`false`) or none.
     pub dht: Option<bool>,
-    /// Whether the peer is a gossip leaf; `None` if its version knows no leaves.
-    pub leaf: Option<bool>,
-    /// Whether the peer's version reads messages about availability.
-    pub reads_availability: bool,
-    /// Whether the peer's version reads what working keys have signed.
-    pub reads_certificates: bool,
-    pub introduction: Introduction,
+    /// Whether the peer is a gossip leaf.
+    pub is_leaf: bool,
+    /// The candidates that arrived before the peer was admitted.
+    pub offered: Option<Box<Candidates>>,
     /// The location from the peer's record.
     pub place: Option<Reach>,
     /// The peer's sanitised software version.
@@ -92,15 +89,6 @@ pub(crate) struct PeerIdentity {
     pub at: Mono,
     /// Whether the peer has shown that it accepted our `Hello`.
     pub confirmed: bool,
-}
-
-/// How far a link has got in introducing the two main doors.
-#[derive(Clone, Debug, Default)]
-pub(crate) struct Introduction {
-    /// Whether the peer's `Hello` allows early candidates and introductions.
-    pub may_be_early: bool,
-    /// The candidates that arrived before the peer was admitted.
-    pub offered: Option<Box<Candidates>>,
 }
 
 /// What the two sides of a link see of each other's addresses.
@@ -147,10 +135,8 @@ impl Link {
             idle_since: None,
             brief: false,
             dht: None,
-            leaf: None,
-            reads_availability: false,
-            reads_certificates: false,
-            introduction: Introduction::default(),
+            is_leaf: false,
+            offered: None,
             place: None,
             software: None,
             budgets: BTreeMap::new(),

@@ -47,7 +47,7 @@ pub const COPIES_PEER_BYTES_MAX: usize = INBOX_PEER_BYTES_MAX;
 pub const COPIES_MAX: usize = 8_192;
 /// The maximum size of the copies, which are held in memory.
 pub const COPIES_BYTES_MAX: usize = 16 << 20;
-/// How often one link is asked about copies without an answer. Older daemons never answer.
+/// How often one link is asked about copies without an answer.
 pub const CHECKS_MAX: u32 = 8;
 /// The number of recipients whose records are looked up in one second.
 pub const LOOKS_PER_SECOND: usize = 8;

@@ -48,7 +48,7 @@ pub struct Receipt {
     /// The delivery outcome.
     #[n(2)]
     pub verdict: Verdict,
-    /// The inbox in which the message is waiting to be taken. Older daemons never name one.
+    /// The inbox in which the message is waiting to be taken.
     #[n(3)]
     pub inbox: Option<InboxId>,
     /// Marks [`Verdict::Full`] as the refusal of an agent that is draining.

@@ -19,9 +19,6 @@ use super::limits::{
 use super::wire::HolderMessage;
 use crate::io::{Failure, Holding, RequestId};
 
-/// The part of a software string that stands for this protocol.
-pub const HOLDERS_MARK: &str = "+holders";
-
 /// An action for the caller to perform.
 #[derive(Clone, Debug, PartialEq)]
 pub enum HoldersOutput {

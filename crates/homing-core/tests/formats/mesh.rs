@@ -3,11 +3,11 @@
 use std::net::SocketAddr;
 
 use homing_core::Message;
-use homing_core::introductions::{Found, IntroductionMessage, Request, Search, Step, Welcome};
+use homing_core::introductions::{IntroductionMessage, Request, Step, Welcome};
 use homing_core::key_checks::KeyMessage;
 use homing_core::message::{
     ByeReason, Candidates, EchoReply, EndpointProof, Hello, LookupKey, LookupRequest,
-    LookupResponse, MESH_VERSION, Network, Refusal, Socket, Sought, TrustSync,
+    LookupResponse, MESH_VERSION, Network, Refusal, Socket, TrustSync,
 };
 use homing_core::ports::wire::{ForwarderReady, Ipv4Endpoint, Offer, PortMessage, Ready};
 use homing_types::cbor::{self, CborError};
@@ -51,9 +51,6 @@ fn hello(proof: Option<Vec<u8>>) -> Message {
         dht: Some(true),
         brief: Some(true),
         leaf: None,
-        availability: None,
-        certificates: None,
-        early: None,
         pace: None,
         seen: None,
     })
@@ -75,7 +72,7 @@ fn messages() -> Vec<(&'static str, Message)> {
         port_prediction: None,
     };
     let bare = Hello {
-        version: 1,
+        version: MESH_VERSION,
         record: record(),
         proof: None,
         public: None,
@@ -83,9 +80,6 @@ fn messages() -> Vec<(&'static str, Message)> {
         dht: None,
         brief: None,
         leaf: None,
-        availability: None,
-        certificates: None,
-        early: None,
         pace: None,
         seen: None,
     };
@@ -104,19 +98,6 @@ fn messages() -> Vec<(&'static str, Message)> {
         candidates: Candidates { proof: None, ..candidates.clone() },
     };
     let member = NodeId([0x33; 32]);
-    let search = Search {
-        id: 7,
-        fleet: request.fleet,
-        sought: Sought::Tag("db".parse().expect("a tag")),
-        endpoint: request.endpoint,
-        path: vec![member],
-    };
-    let found = Found {
-        fleet: request.fleet,
-        path: vec![member],
-        record: vec![0xaa].into(),
-        welcome: vec![0xbb].into(),
-    };
     let to = |step| Message::Introduction(IntroductionMessage::To(member, step).encode());
     let from = |step| Message::Introduction(IntroductionMessage::From(member, step).encode());
     let refused = Some(Refusal::ScopeDenied);
@@ -191,11 +172,6 @@ fn messages() -> Vec<(&'static str, Message)> {
         ("introduction: welcome", from(welcome.sign(&key()))),
         ("introduction: declined", from(Step::Declined)),
         ("introduction: withdrawn", from(Step::Withdrawn)),
-        (
-            "introduction: search",
-            Message::Introduction(IntroductionMessage::Search(search).encode()),
-        ),
-        ("introduction: found", Message::Introduction(IntroductionMessage::Found(found).encode())),
     ]
 }
 
@@ -298,7 +274,6 @@ fn fleet_messages_match_their_vectors() {
         name: "research".parse().unwrap(),
         digest,
         administers: None,
-        members: None,
         looks_after: None,
     }];
     let listing = Listing {
@@ -324,9 +299,8 @@ fn fleet_messages_match_their_vectors() {
     let edition =
         Edition { member, from: homing_types::Wall(2), signed: homing_types::Wall(1), left: false };
     let census = Census { at: homing_types::Wall(2), members: 3 };
-    let addresses = Addresses { direct: vec![([192, 0, 2, 1], 4433).into()], since: None };
-    let settled = Addresses { since: Some(census.at), ..addresses.clone() };
-    let addressed = Listing { addresses: Some(settled.clone()), ..listing.clone() };
+    let addresses = Addresses { direct: vec![([192, 0, 2, 1], 4433).into()], since: census.at };
+    let addressed = Listing { addresses: Some(addresses.clone()), ..listing.clone() };
     let stand_ins = StandIns { at: census.at, members: vec![member], crowd: 400 };
     let worker = || "worker".parse().unwrap();
     let about = |exchange| FleetMessage::About(fleet, exchange);
@@ -337,7 +311,6 @@ fn fleet_messages_match_their_vectors() {
                 fleets,
                 memberships: vec![opaque()],
                 reply: true,
-                revision: None,
             }),
         ),
         ("have", about(Exchange::Have { ids: vec![digest], reply: true })),
@@ -371,7 +344,6 @@ fn fleet_messages_match_their_vectors() {
             "fellows",
             about(Exchange::Fellows(vec![Fellow { member, membership: opaque(), addresses }])),
         ),
-        ("addresses_with_date", about(Exchange::Addresses(settled))),
         ("stand_ins", about(Exchange::StandIns(stand_ins))),
         ("roster", about(Exchange::Roster(vec![addressed]))),
         ("resume", about(Exchange::Resume(worker(), vec![Fingerprint(1, 2)]))),

@@ -88,9 +88,6 @@ impl Hostile {
             dht: None,
             brief: None,
             leaf: None,
-            availability: None,
-            certificates: None,
-            early: None,
             pace: None,
             seen: None,
         };

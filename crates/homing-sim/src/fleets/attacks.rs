@@ -119,15 +119,10 @@ impl Fleet {
                 name: self.ledger.name().clone(),
                 digest,
                 administers: None,
-                members: None,
                 looks_after: None,
             }];
-            let hello = FleetHello {
-                fleets,
-                memberships: vec![membership.to_vec().into()],
-                reply: false,
-                revision: None,
-            };
+            let hello =
+                FleetHello { fleets, memberships: vec![membership.to_vec().into()], reply: false };
             let notices = notices.iter().map(|notice| notice.bytes().to_vec().into()).collect();
             self.network.connect(from, target);
             self.network.inject(from, target, FleetMessage::FleetHello(hello));

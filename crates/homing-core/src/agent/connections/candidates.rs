@@ -78,16 +78,6 @@ impl Context<'_, Connections> {
         }
     }
 
-    /// Repeats them for an older version, which ignores those that arrive before it has admitted us.
-    pub(super) fn resend_candidates(&mut self, peer: NodeId) {
-        for id in self.connections.links.ids_of(peer) {
-            if let Some(link) = self.link_mut(id).filter(|link| !link.introduction.may_be_early) {
-                link.last_sent.candidates = None;
-            }
-        }
-        self.send_candidates(peer);
-    }
-
     pub(crate) fn on_candidates(&mut self, id: LinkId, peer: NodeId, candidates: Candidates) {
         match (self.is_admitted(peer), candidates.is_within_limits()) {
             (true, true) => self.accept_candidates(id, peer, candidates),
@@ -99,7 +89,7 @@ impl Context<'_, Connections> {
 
     fn keep_candidates(&mut self, id: LinkId, peer: NodeId, candidates: Candidates) {
         let Some(link) = self.link_mut(id) else { return };
-        link.introduction.offered = Some(Box::new(candidates));
+        link.offered = Some(Box::new(candidates));
         if !link.brief {
             self.emit(Change::CandidatesOffered(peer));
         }
@@ -112,7 +102,7 @@ impl Context<'_, Connections> {
             return;
         }
         for id in self.connections.links.ids_of(peer) {
-            if let Some(offered) = self.link_mut(id).and_then(|l| l.introduction.offered.take()) {
+            if let Some(offered) = self.link_mut(id).and_then(|l| l.offered.take()) {
                 self.accept_candidates(id, peer, *offered);
             }
         }

@@ -26,10 +26,7 @@ pub(crate) fn own_hello(state: &State) -> Option<Hello> {
         software: Some(state.settings.software.clone()),
         dht: dht::announced_role(state),
         brief: None,
-        leaf: Some(gossip::is_leaf(state)),
-        availability: Some(true),
-        certificates: Some(true),
-        early: Some(true),
+        leaf: gossip::is_leaf(state).then_some(true),
         pace: super::pace::to_announce(state),
         seen: None,
     })
@@ -104,8 +101,8 @@ impl Context<'_, Connections> {
         if let Some(peer) = link.peer() {
             // A repeated `Hello` can carry a new record, DHT role or gossip role.
             let stopped_serving = link.dht == Some(true) && hello.dht != Some(true);
-            (link.dht, link.leaf) = (hello.dht, hello.leaf);
-            link.reads_availability = hello.availability == Some(true);
+            link.dht = hello.dht;
+            link.is_leaf = hello.leaf == Some(true);
             self.on_records(id, &[hello.record.clone().into()]);
             return self.emit(Change::HelloRepeated { link: id, peer, stopped_serving });
         }
@@ -147,10 +144,7 @@ impl Context<'_, Connections> {
         if let Some(link) = self.link_mut(id) {
             link.brief |= link.dial.is_none() && hello.brief == Some(true);
             link.dht = hello.dht.filter(|_| !is_for_inquiry);
-            link.leaf = hello.leaf;
-            link.reads_availability = hello.availability == Some(true);
-            link.introduction.may_be_early = hello.early == Some(true);
-            link.reads_certificates = hello.certificates == Some(true);
+            link.is_leaf = hello.leaf == Some(true);
             if let Some(millis) = hello.pace {
                 link.liveness.set_pace(now.mono, millis);
             }

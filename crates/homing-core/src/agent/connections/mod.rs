@@ -131,11 +131,6 @@ impl Connections {
         Some((link.peer()?, link.remote))
     }
 
-    /// Returns whether a link's peer is known to be unable to read what working keys have signed.
-    pub(crate) fn predates_certificates(&self, link: LinkId) -> bool {
-        self.links.link(link).is_some_and(|link| link.proven.is_some() && !link.reads_certificates)
-    }
-
     /// Returns whether the peer is connected and answers anyone's lookups.
     pub(crate) fn is_public(&self, peer: NodeId) -> bool {
         self.links.of(peer).any(|link| link.proven.is_some_and(|proven| proven.public))
@@ -187,7 +182,7 @@ impl Part for Context<'_, Connections> {
             // A grant can become a full one while trust stays mutual.
             Change::StatementsChanged(peer) if self.is_pairwise(*peer) => self.admit(*peer),
             Change::StatementsChanged(peer) => self.send_trust(*peer),
-            Change::ResendCandidates(peer) => self.resend_candidates(*peer),
+            Change::SendCandidates(peer) => self.send_candidates(*peer),
             Change::HostIntroduced { peer, candidates } => {
                 self.set_door(*peer, *candidates.clone())
             }

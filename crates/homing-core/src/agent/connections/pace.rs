@@ -49,7 +49,6 @@ impl Context<'_, Connections> {
         let now = self.now.mono;
         let Some(link) = self.link_mut(id) else { return };
         let Some(peer) = link.peer() else { return };
-        let reads_pace = link.introduction.may_be_early;
         let previous = link.liveness.probed_by_peer.replace(now);
         // Neither idle links nor strangers may make an agent's peers slower to miss it.
         let is_in_use = previous.is_some_and(|at| now.since(at) < PROBER_MEMORY);
@@ -57,7 +56,7 @@ impl Context<'_, Connections> {
             self.own().probers.set(id, Some(now.after(PROBER_MEMORY)));
         }
         self.own().probers.take_due(now);
-        if let Some(millis) = to_announce(self).filter(|_| reads_pace) {
+        if let Some(millis) = to_announce(self) {
             self.send(id, Message::Pace(millis));
         }
     }

@@ -21,7 +21,7 @@ const ASKED_AT_ONCE: usize = 2;
 #[derive(Default)]
 pub(crate) struct Addresses {
     known: Reachability,
-    /// Whether there is a peer that could test them. Version 0.4 cannot.
+    /// Whether there is a peer that could test them.
     is_testable: bool,
     /// Whether a linked peer may have something to try.
     has_questions: bool,

@@ -159,10 +159,9 @@ impl Context<'_, AvailabilityState> {
         Ok(Answer::Done { changed })
     }
 
-    /// Older versions would count the message against the link as unreadable.
     fn tell(&mut self, id: LinkId) {
         let link = self.connections.links.link(id);
-        if link.is_some_and(|link| link.reads_availability && link.is_usable()) {
+        if link.is_some_and(|link| link.is_usable()) {
             self.send(id, Message::Availability(self.availability.own.encode()));
         }
     }

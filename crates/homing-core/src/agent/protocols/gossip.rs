@@ -170,7 +170,7 @@ impl Context<'_, GossipState> {
     fn adopt_record_of(&mut self, peer: NodeId) {
         let (now, links) = (self.now, &self.connections.links);
         if self.settings.public
-            && links.of(peer).any(|link| !link.brief && link.leaf == Some(true))
+            && links.of(peer).any(|link| !link.brief && link.is_leaf)
             && let Some(record) = self.directory.known.valid(now, peer).cloned()
             && let Some(machine) = self.machine()
         {
@@ -283,11 +283,7 @@ impl Context<'_, GossipState> {
         self.persist(batch);
         for (to, message) in messages {
             let Some(link) = link_to(self, to) else { continue };
-            let is_old = self.connections.predates_certificates(link);
-            if let Some(message) = if is_old { message.without_certified() } else { Some(message) }
-            {
-                self.send(link, Message::Gossip(wire::encode(&message)));
-            }
+            self.send(link, Message::Gossip(wire::encode(&message)));
         }
     }
 
@@ -328,14 +324,11 @@ impl Context<'_, GossipState> {
 
 /// Returns the link for gossip with `peer`, if the peer is eligible.
 fn link_to(state: &State, peer: NodeId) -> Option<LinkId> {
-    let link = state.connections.usable_link(peer).filter(|link| link.leaf != Some(true))?;
-    let is_public = state.connections.is_public(peer);
-    let may = if state.gossip.is_leaf {
-        // A public node that knows no leaves spreads a record only if it arrives by gossip.
-        is_public && link.leaf.is_none()
-    } else {
-        state.settings.public || is_public || state.is_admitted(peer)
-    };
+    let link = state.connections.usable_link(peer)?;
+    if state.gossip.is_leaf || link.is_leaf {
+        return None;
+    }
+    let may = state.settings.public || state.connections.is_public(peer) || state.is_admitted(peer);
     (may && privacy::may_learn_all(state, peer)).then_some(link.id)
 }
 

@@ -58,10 +58,7 @@ impl Context<'_, KeeperState> {
     ) -> Outcome {
         let link = match link {
             Some(link) => self.connections.caller_on(link).map(|_| link),
-            // Versions that read no availability would count this message as unreadable too.
-            None => {
-                self.connections.usable_link(peer).filter(|l| l.reads_availability).map(|l| l.id)
-            }
+            None => self.connections.usable_link(peer).map(|link| link.id),
         };
         let encoded = Message::Keeper(message.encode());
         match (link, message) {

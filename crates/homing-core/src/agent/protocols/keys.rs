@@ -39,8 +39,6 @@ pub(crate) struct KeyState {
     stale: Deadlines<NodeId>,
     held: BTreeMap<LinkId, HeldLink>,
     next_query: Mono,
-    /// Whether a peer could read certificates when it was last linked in this run.
-    pub readers: BTreeMap<NodeId, bool>,
 }
 
 struct Check {
@@ -104,8 +102,7 @@ impl Part for Context<'_, KeyState> {
                 self.on_greeting(*link, *identity, *generation)
             }
             Change::CheckKey(peer) => self.start(*peer),
-            Change::LinkUp { link, peer } | Change::LinkPromoted { link, peer } => {
-                self.note_reader(*link, *peer);
+            Change::LinkUp { peer, .. } | Change::LinkPromoted { peer, .. } => {
                 if self.dialer.is_seed(*peer) {
                     self.check_related();
                 }
@@ -224,19 +221,10 @@ impl Context<'_, KeyState> {
         }
     }
 
-    fn note_reader(&mut self, link: LinkId, peer: NodeId) {
-        let Some(link) = self.connections.links.link(link).filter(|l| !l.brief) else { return };
-        let (reads, readers) = (link.reads_certificates, &mut self.own().readers);
-        if readers.insert(peer, reads).is_none() && readers.len() > LINKS_MAX {
-            readers.pop_first();
-        }
-    }
-
     /// Returns when a check ends, going by the answers so far.
     fn deadline(&self, peer: NodeId, check: &Check) -> Mono {
         let has_answer = check.asked.values().any(|answered| *answered);
         let wait = relays(self, peer).filter_map(|relay| match link_to(self, relay) {
-            Some(link) if !link.reads_certificates => None,
             Some(link) if check.asked.get(&link.id) == Some(&true) => None,
             // The link may have come up just now.
             Some(link) => Some(link.proven?.at.since(check.started) + KEY_CHECK_TIMEOUT),
@@ -254,7 +242,7 @@ impl Context<'_, KeyState> {
     fn unasked(&self) -> impl Iterator<Item = (LinkId, NodeId)> {
         self.keys.running.iter().flat_map(|(peer, check)| {
             let links = relays(self, *peer).filter_map(|relay| link_to(self, relay));
-            let open = links.filter(|l| l.reads_certificates && !check.asked.contains_key(&l.id));
+            let open = links.filter(|link| !check.asked.contains_key(&link.id));
             open.map(|link| (link.id, *peer))
         })
     }

@@ -22,7 +22,7 @@ use crate::io::{
     ReferenceSettings, RequestId, Write,
 };
 use crate::message::Message;
-use crate::references::holders::{HOLDERS_MARK, Holders, HoldersOutput};
+use crate::references::holders::{Holders, HoldersOutput};
 use crate::references::wire::{HolderMessage, ReferenceMessage};
 use crate::references::{PeerRole, References, ReferencesInput, ReferencesOutput, wire};
 use homing_dht::{DhtCommand, Item, Slot};
@@ -290,9 +290,8 @@ impl Context<'_, ReferenceState> {
 }
 
 fn is_tracker(state: &State, peer: NodeId) -> bool {
-    let software = state.connections.usable_link(peer).and_then(|link| link.software.as_deref());
-    (state.connections.is_public(peer) || state.dialer.is_seed(peer))
-        && software.is_some_and(|software| software.contains(HOLDERS_MARK))
+    state.connections.usable_link(peer).is_some()
+        && (state.connections.is_public(peer) || state.dialer.is_seed(peer))
 }
 
 /// Returns whether a member may learn that another has a key: as a rule, only if it may fetch there.

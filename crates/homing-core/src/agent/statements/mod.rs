@@ -140,8 +140,7 @@ impl Context<'_, Statements> {
         }
         self.apply(peer, synced);
         if !before && confirmed(&self.statements.trust) {
-            // The peer ignored candidates that were sent before it accepted our statement.
-            self.emit(Change::ResendCandidates(peer));
+            self.emit(Change::SendCandidates(peer));
         }
     }
 

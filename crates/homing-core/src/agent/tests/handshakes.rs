@@ -367,7 +367,7 @@ fn a_stranger_may_ask_for_trust_and_for_nothing_else() {
     );
     let record = record.sign(&key(5)).unwrap().bytes().to_vec();
     let hello = crate::message::Hello {
-        version: 1,
+        version: crate::message::MESH_VERSION,
         record,
         proof: None,
         public: None,
@@ -375,9 +375,6 @@ fn a_stranger_may_ask_for_trust_and_for_nothing_else() {
         dht: None,
         brief: None,
         leaf: None,
-        availability: None,
-        certificates: None,
-        early: None,
         pace: None,
         seen: None,
     };

@@ -15,7 +15,7 @@ pub(super) fn record(n: u8, run: u64, sequence: u64, issued: Wall) -> Record {
 
 pub(super) fn hello(record: &Record) -> Message {
     Message::Hello(Hello {
-        version: 1,
+        version: crate::message::MESH_VERSION,
         record: record.bytes().to_vec(),
         proof: None,
         public: None,
@@ -23,9 +23,6 @@ pub(super) fn hello(record: &Record) -> Message {
         dht: None,
         brief: None,
         leaf: None,
-        availability: None,
-        certificates: None,
-        early: None,
         pace: None,
         seen: None,
     })

@@ -137,9 +137,6 @@ fn a_link_that_opens_in_an_outage_gets_a_trust_floor_only_once_it_is_saved() {
             dht: None,
             brief: None,
             leaf: None,
-            availability: None,
-            certificates: None,
-            early: None,
             pace: None,
             seen: None,
         };

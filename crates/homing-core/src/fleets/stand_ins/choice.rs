@@ -40,16 +40,14 @@ impl Network {
 /// A running member that shows its addresses. The least is the best.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) struct Candidate {
-    /// Version 0.4 cannot stand in. Its members still need somebody to pass on their searches.
-    is_old: bool,
-    since: Option<Wall>,
+    since: Wall,
     node: NodeId,
     network: Network,
 }
 
 impl Candidate {
     pub(super) fn new(node: NodeId, Addresses { direct, since }: &Addresses) -> Self {
-        Self { is_old: since.is_none(), since: *since, node, network: Network::of(direct) }
+        Self { since: *since, node, network: Network::of(direct) }
     }
 }
 
@@ -87,11 +85,11 @@ pub(super) fn rank(mut candidates: Vec<Candidate>) -> impl Iterator<Item = NodeI
     let shares = candidates.into_iter().map(|candidate| {
         let rank = ranks.entry(candidate.network).or_default();
         *rank += 1;
-        (candidate.is_old, Reverse(sizes[&candidate.network] / *rank), candidate)
+        (Reverse(sizes[&candidate.network] / *rank), candidate)
     });
     let mut ranked: Vec<_> = shares.collect();
     ranked.sort_unstable();
-    ranked.into_iter().map(|(.., it)| it.node)
+    ranked.into_iter().map(|(_, it)| it.node)
 }
 
 #[cfg(test)]
@@ -107,7 +105,7 @@ mod tests {
     /// Returns a member behind the NAT of a site, which has been there since `n`.
     fn at(site: u8, n: u8) -> Candidate {
         let direct = vec![([10, 0, 0, n], 1).into(), ([203, 0, 113, site], 1).into()];
-        Candidate::new(node(n), &Addresses { direct, since: Some(Wall(n.into())) })
+        Candidate::new(node(n), &Addresses { direct, since: Wall(n.into()) })
     }
 
     #[test]
@@ -119,11 +117,7 @@ mod tests {
     }
 
     #[test]
-    fn older_versions_and_absent_incumbents_only_fill_empty_places() {
-        let old = |n| Candidate { is_old: true, since: None, ..at(1, n) };
-        let upgraded = (20..24).map(|n| at(2, n));
-        let chosen = choose((1..10).map(old).chain(upgraded).collect(), [].into_iter());
-        assert_eq!(chosen, [1, 20, 21, 22, 23].map(node));
+    fn absent_incumbents_only_fill_empty_places() {
         assert_eq!(choose(vec![at(1, 9)], (1..6).map(node)), [1, 2, 3, 4, 9].map(node));
     }
 

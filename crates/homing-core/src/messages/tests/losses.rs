@@ -99,7 +99,7 @@ fn copies_are_bounded_and_take_no_room_from_new_messages() {
 }
 
 #[test]
-fn an_older_recipient_gets_no_copies_and_few_questions() {
+fn a_recipient_that_names_no_inbox_gets_no_copies_and_few_questions() {
     let mut pair = Pair::new();
     pair.cut = true;
     let sent = pair.send(draft("old")).unwrap();
@@ -108,7 +108,7 @@ fn an_older_recipient_gets_no_copies_and_few_questions() {
     pair.settle();
     assert!(pair.disks[0].outgoing.is_empty());
 
-    // The recipient goes back to an older version, which does not answer.
+    // The recipient stops answering.
     pair.cut = false;
     pair.send(draft("new")).unwrap();
     pair.restart(1);
@@ -127,7 +127,7 @@ fn an_older_recipient_gets_no_copies_and_few_questions() {
 }
 
 #[test]
-fn an_older_sender_gets_no_reports() {
+fn a_sender_that_never_asks_gets_no_reports() {
     let mut pair = Pair::new();
     pair.ends[0].send(pair.now, id(1), draft("old")).unwrap();
     // It deletes the message on its receipt, and never asks.

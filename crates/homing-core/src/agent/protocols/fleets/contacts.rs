@@ -126,9 +126,7 @@ impl Context<'_, FleetState> {
         let mut links = self.connections.links.of(peer).filter(|link| !link.brief);
         let has_hello = self.fleets.machine.has_hello_from(peer);
         links.any(|link| {
-            has_hello
-                || link.introduction.offered.is_some()
-                || (link.local_main && self.has_two_doors())
+            has_hello || link.offered.is_some() || (link.local_main && self.has_two_doors())
         })
     }
 

@@ -339,7 +339,7 @@ impl Protocol for Context<'_, FleetState> {
         }
         self.pump();
         if is_hello && self.fleets.is_contact(peer) {
-            self.emit(Change::ResendCandidates(peer));
+            self.emit(Change::SendCandidates(peer));
         }
     }
 }
@@ -470,12 +470,10 @@ impl Context<'_, FleetState> {
 
     fn send_message(&mut self, to: NodeId, mut message: FleetMessage) {
         let Some(&(link, _)) = self.fleets.up.get(&to) else { return };
-        let is_old = self.connections.predates_certificates(link);
         for listing in message.listings_mut() {
-            let record = self.newest_record(listing.member).filter(|record| {
-                (!is_old || record.certificate().is_none())
-                    && privacy::may_learn(self, to, listing.member)
-            });
+            let record = self
+                .newest_record(listing.member)
+                .filter(|_| privacy::may_learn(self, to, listing.member));
             listing.record = record.map(|record| record.bytes().to_vec().into());
             if !listing.presence.online
                 && self.availability.has_just_drained(self.now.mono, listing.member)

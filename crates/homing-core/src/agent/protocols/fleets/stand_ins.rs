@@ -154,7 +154,7 @@ pub(crate) fn token_stand_ins(state: &State, id: FleetId) -> Vec<(NodeId, Socket
         let direct = addresses_of(peer).filter(|direct| is_fit && !direct.is_empty())?.clone();
         let linked_for = state.now.mono.since(link.up_at).as_millis() as u64;
         let since = Wall(state.now.wall.0.saturating_sub(linked_for));
-        Some((peer, Addresses { direct, since: Some(since) }))
+        Some((peer, Addresses { direct, since }))
     });
     let chosen = choose_for_token(candidates).into_iter();
     chosen.filter_map(|peer| Some((peer, *addresses_of(peer)?.first()?))).collect()
@@ -339,7 +339,7 @@ impl Context<'_, FleetState> {
         let due = holders.filter(|it| self.fleets.machine.needs_deposit(self.now, *it, id, direct));
         let due: Vec<NodeId> = due.filter(|_| self.is_active()).collect();
         let direct = if due.is_empty() { Vec::new() } else { direct.to_vec() };
-        let own = Addresses { direct, since: Some(self.fleets.stand_ins.settled_at) };
+        let own = Addresses { direct, since: self.fleets.stand_ins.settled_at };
         for holder in due {
             self.own().machine.deposit(holder, id, own.clone());
         }

@@ -10,7 +10,6 @@
 
 mod caller;
 mod host;
-mod searches;
 
 use homing_types::{Mono, NodeId};
 
@@ -37,10 +36,10 @@ impl IntroductionState {
     }
 }
 
-/// Returns a working link to a peer whose version reads these messages.
+/// Returns a working link to a peer.
 fn link_to(state: &State, peer: NodeId) -> Option<LinkId> {
     let link = state.connections.usable_link(peer)?;
-    (link.introduction.may_be_early && !link.liveness.is_suspected()).then_some(link.id)
+    (!link.liveness.is_suspected()).then_some(link.id)
 }
 
 impl Part for Context<'_, IntroductionState> {
@@ -97,8 +96,6 @@ impl Protocol for Context<'_, IntroductionState> {
                 }
             }
             Ok(IntroductionMessage::From(peer, step)) => self.on_answer(link, peer, &step),
-            Ok(IntroductionMessage::Search(search)) => self.on_search(sender, &search),
-            Ok(IntroductionMessage::Found(_)) => {}
             Err(_) => self.emit(Change::GarbageReceived(link)),
         }
     }

@@ -4,7 +4,7 @@ use std::assert_matches;
 
 use super::*;
 use crate::fleets::limits::{CONTACTS_MAX, FIND_TIMEOUT, FINDS_RUNNING_MAX, TWINS_GONE_MAX};
-use crate::fleets::wire::{Exchange, FleetHello, FleetMessage, REVISION, Summary};
+use crate::fleets::wire::{Exchange, FleetHello, FleetMessage, Summary};
 use crate::limits::{BUSY_MAX, RELAY_CROWD_MIN};
 use crate::message::{ByeReason, Message};
 use crate::work;
@@ -48,14 +48,12 @@ impl Fleet {
             name: self.ledger.name().clone(),
             digest: self.ledger.digest(),
             administers: None,
-            members: None,
             looks_after: None,
         };
         let introduction = FleetMessage::FleetHello(FleetHello {
             fleets: vec![summary],
             memberships: vec![membership.bytes().to_vec().into()],
             reply: true,
-            revision: Some(REVISION),
         });
         let endpoint = instance(JOB, number, 1);
         self.world.log.clear();

@@ -42,22 +42,6 @@ impl Fleet {
         assert!(holders.len() >= 2 && holders.contains(&id(n)));
         assert!(!holders.contains(&id(DB + TWIN - n)));
     }
-
-    /// Makes an agent take its relay for one of revision 2, until the relay's next hello.
-    pub(super) fn age_relay_of(&mut self, n: u8) {
-        let (fleet, name) = (self.ledger.id(), self.ledger.name().clone());
-        let fleets = vec![Summary {
-            fleet,
-            name,
-            digest: self.ledger.digest(),
-            administers: None,
-            members: None,
-            looks_after: None,
-        }];
-        let hello = FleetHello { fleets, memberships: Vec::new(), reply: false, revision: Some(2) };
-        let link = self.world.view(n, 9).unwrap().links[0].link;
-        self.world.inject(n, link, Message::Fleet(FleetMessage::FleetHello(hello).encode()));
-    }
 }
 
 #[test]
@@ -216,16 +200,4 @@ fn a_name_stays_while_members_return_to_a_restarted_relay_in_any_order() {
     assert_eq!(fleet.world.links(DB, 9), 1);
     fleet.world.run_for(secs(5));
     assert_eq!(fleet.view(DB).name_holder, Some(id(DB)));
-}
-
-#[test]
-fn a_caller_moves_on_by_itself_if_its_relay_is_older() {
-    let (mut fleet, db, _) = Fleet::new(member);
-    assert_eq!(fleet.answerer(), id(DB));
-    fleet.add(TWIN, "postgres", &db);
-    fleet.world.run_for(secs(20));
-    fleet.age_relay_of(WORKER);
-    fleet.world.dark.insert(TWIN);
-    assert_eq!(fleet.answerer(), id(DB));
-    assert_eq!(fleet.view(DB).name_holder, Some(id(TWIN)), "the relay was not asked to probe");
 }

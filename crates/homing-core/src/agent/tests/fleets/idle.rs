@@ -163,7 +163,7 @@ fn a_leaf_gossips_with_a_relay_that_knows_no_leaves() {
     let (mut fleet, _) = Fleet::idle(behind_relay);
     let link = fleet.world.view(DB, 9).unwrap().links[0].link;
     let old = Hello {
-        version: 1,
+        version: crate::message::MESH_VERSION,
         record: fleet.world.agent(9).own_record().unwrap().bytes().to_vec(),
         proof: None,
         public: Some(true),
@@ -171,9 +171,6 @@ fn a_leaf_gossips_with_a_relay_that_knows_no_leaves() {
         dht: Some(true),
         brief: None,
         leaf: None,
-        availability: None,
-        certificates: None,
-        early: None,
         pace: None,
         seen: None,
     };

@@ -104,8 +104,7 @@ fn a_first_ping_or_message_waits_for_the_relays_word_on_a_name() {
         let link = fleet.world.stranger(caller, instance(0, 0, 0));
         let hello = fleet.world.heard(caller, link)[0].clone();
         let link = fleet.world.stranger(DB, fleet.world.nodes[&caller].settings.instance);
-        let greeting =
-            FleetHello { fleets: vec![], memberships: vec![], reply: true, revision: None };
+        let greeting = FleetHello { fleets: vec![], memberships: vec![], reply: true };
         let parcel = Envelope {
             id: homing_types::MessageId([1; 16]),
             created: fleet.world.clock(caller).wall,

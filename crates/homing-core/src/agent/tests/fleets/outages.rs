@@ -348,24 +348,6 @@ fn a_member_that_hears_from_nobody_stops_waiting_unless_it_is_behind() {
 }
 
 #[test]
-fn a_search_is_answered_only_for_a_member_and_never_passed_on() {
-    let mut fleet = Fleet::unacquainted(FEW);
-    fleet.lose_only_relay();
-    fleet.remove_at(DB, 13);
-    for (n, sought, answers) in [(14, 11, 1), (14, 12, 0), (13, 11, 0), (50, 11, 0)] {
-        let search = Search {
-            id: n.into(),
-            fleet: fleet.ledger.id(),
-            sought: Sought::Member(LookupKey::NodeId(id(sought))),
-            endpoint: instance(n, 99, 1),
-            path: vec![id(10)],
-        };
-        let message = Message::Introduction(IntroductionMessage::Search(search).encode());
-        assert_eq!(fleet.answers_to(n, 11, message).len(), answers, "{n}, {sought}");
-    }
-}
-
-#[test]
 fn a_stand_in_tells_addresses_only_to_members() {
     let mut fleet = Fleet::unacquainted(10..16);
     fleet.lose_only_relay();

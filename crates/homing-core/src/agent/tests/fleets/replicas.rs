@@ -174,15 +174,3 @@ fn a_watch_is_renewed_at_a_new_relay_and_ends_when_it_is_not_used() {
     assert_eq!(fleet.sent(9, |it| matches!(it, Exchange::Changed(_))), 0);
     assert_eq!(fleet.replica(DB).unwrap().health, Ready);
 }
-
-#[test]
-fn an_older_relay_is_asked_for_the_roster() {
-    let (mut fleet, ..) = Fleet::new(member);
-    fleet.age_relay_of(WORKER);
-    fleet.world.log.clear();
-    assert_eq!(fleet.replica(DB).unwrap().health, Ready);
-    fleet.world.kill(DB);
-    fleet.world.run_for(secs(6));
-    assert_eq!(fleet.sent(WORKER, |it| !matches!(it, Exchange::List(..))), 0);
-    assert_eq!(fleet.health_after(DB, |f| drop(f.replica(DB))), Some(Offline));
-}

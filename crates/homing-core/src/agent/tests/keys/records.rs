@@ -108,35 +108,6 @@ fn a_peer_that_was_away_learns_that_an_unprotected_agent_is_retired() {
 }
 
 #[test]
-fn only_a_peer_that_reads_certificates_is_sent_a_certified_record() {
-    for reads in [true, false] {
-        let mut world = protected();
-        let record = last_record(&world, &key(5), instance(5, 1, 1));
-        let Message::Hello(mut greeting) = hello(&record) else { unreachable!() };
-        greeting.certificates = reads.then_some(true);
-        let link = world.stranger(RELAY, record.instance);
-        world.inject(RELAY, link, Message::Hello(greeting));
-        world.inject(RELAY, link, Message::Watch(vec![id(OWNER)]));
-        world.issue(OWNER, false);
-        restart(&mut world, OWNER);
-        world.run_for(millis(500));
-        let ask = LookupRequest { id: 1, key: LookupKey::NodeId(id(OWNER)), delegated: None };
-        world.inject(RELAY, link, Message::Ask(ask));
-        let pull = homing_gossip::Message::Pull {
-            graft: false,
-            prefixes: vec![homing_gossip::value::prefix(&id(OWNER))],
-        };
-        world.inject(RELAY, link, Message::Gossip(homing_gossip::wire::encode(&pull)));
-        world.run_for(millis(100));
-        let certificate = world.keys[&OWNER].certificate().unwrap().bytes();
-        let mut heard = world.heard(RELAY, link);
-        heard.retain(|m| m.encode().windows(certificate.len()).any(|bytes| bytes == certificate));
-        let kinds = std::collections::BTreeSet::from_iter(heard.iter().map(|m| m.kind()));
-        assert_eq!(kinds.len(), if reads { 3 } else { 0 }, "{kinds:?}");
-    }
-}
-
-#[test]
 fn a_flood_of_identities_does_not_evict_a_certificate() {
     let mut world = World::new();
     let mut cache = RecordCache::new(Vec::new(), 16);
