@@ -143,6 +143,9 @@ impl AgentHandle {
         if let Some(error) = self.namesake_error(subject, failure).await {
             return Some(error);
         }
+        if let Some(error) = self.version_error(subject, failure).await {
+            return Some(error);
+        }
         let now = self.now();
         let view = match *failure {
             Failure::Superseded { .. } => {
@@ -168,6 +171,18 @@ impl AgentHandle {
             _ => return None,
         };
         problem::keys::of_peer(subject, &view)
+    }
+
+    /// Describes a failure to reach a peer that was refused for its protocol version.
+    async fn version_error(&self, subject: &str, failure: &Failure) -> Option<ApiError> {
+        let (Failure::Offline { peer, .. } | Failure::NotTrusted { peer, .. }) = *failure else {
+            return None;
+        };
+        let now = self.now();
+        let mismatches = self.query(move |agent| agent.version_mismatches(now)).await.ok()?;
+        let (_, who) = mismatches.into_iter().find(|(refused, _)| *refused == peer)?;
+        let message = format!("{subject} speaks another version of the protocol");
+        Some(ApiError::new(Code::VersionIncompatible, message).hint(who.advice(subject)))
     }
 
     /// Describes a failure to reach a peer by a name that another trusted peer claims too.

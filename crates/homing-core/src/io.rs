@@ -54,7 +54,7 @@ pub use homing_dht::{
 };
 pub use homing_gossip::{GossipSettings, Stats as GossipStats};
 pub use leads::{LanRequest, LeadCommand};
-pub use links::{DialError, DialTarget, Door, EndpointFacts, LinkUp};
+pub use links::{DialError, DialTarget, Door, EndpointFacts, LinkUp, MustUpgrade};
 pub use meaning::Meaning;
 pub use messages::{
     Addressee, Draft, Envelope, FileOffer, FileSource, InboxId, Incoming, MessageCommand,
@@ -479,6 +479,13 @@ pub enum Event {
         peer: Option<NodeId>,
         /// Our clock minus theirs in milliseconds, if known.
         offset_ms: Option<i64>,
+    },
+    /// A peer was refused, because it speaks another version of the protocol.
+    VersionMismatch {
+        /// The peer.
+        peer: NodeId,
+        /// The side whose version is the older one.
+        who: MustUpgrade,
     },
     /// A message arrived, was delivered or failed.
     Message(MessageEvent),

@@ -215,6 +215,10 @@ pub const CLOCK_EVENT_INTERVAL: Duration = Duration::from_secs(60);
 pub const CLOCK_SKEW_MEMORY: Duration = Duration::from_secs(90);
 /// Peers whose disagreeing clocks are remembered; a further one replaces one of them.
 pub const CLOCK_SKEWS_MAX: usize = 64;
+/// How long a peer with another protocol version is reported after it was last refused.
+pub const OTHER_VERSION_MEMORY: Duration = Duration::from_secs(3_600);
+/// The peers of that kind that are remembered; the one that was refused longest ago is dropped.
+pub const OTHER_VERSIONS_MAX: usize = 64;
 
 /// Pending trust requests; further ones are refused.
 pub const PENDING_MAX: usize = 256;

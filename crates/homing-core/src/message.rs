@@ -23,8 +23,11 @@ use homing_types::{InstanceId, Name, NodeId, Record, RelayRef, Service};
 use minicbor::bytes::ByteVec;
 use minicbor::{Decode, Encode};
 
-/// The protocol version that [`Hello`] carries.
-pub const MESH_VERSION: u32 = 1;
+/// The version of all that daemons say to each other. Two that differ in it have no link.
+///
+/// Raise it with every change to a message, but keep the first three fields of [`Hello`]: from those,
+/// both sides learn which of them must upgrade.
+pub const MESH_VERSION: u32 = 2;
 
 /// Adds a variant for each protocol. Its payload is opaque here, so unknown kinds cost nothing.
 macro_rules! define_message {
@@ -401,7 +404,7 @@ pub enum ByeReason {
     /// The link is no longer needed.
     #[n(7)]
     Idle,
-    /// No shared protocol version.
+    /// The peers differ in [`MESH_VERSION`].
     #[n(8)]
     Version,
     /// Too many links or messages.

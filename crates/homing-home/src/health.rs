@@ -98,6 +98,9 @@ items! {
         "the key file has a later key than the running daemon", "use it: " HOMING " restart";
     "key_unconfirmed" Warning after 0, None,
         "trust from an earlier key is waiting to be reinstated", "review it: " HOMING " key confirm";
+    "version_mismatch" Warning after 0, None,
+        "a peer or relay is refused, because it speaks another version of the protocol",
+        "run the same release of Homing on all hosts";
     "relay_unreachable" Warning after 3, None,
         "no relay is reachable", "check the connection: " HOMING " netcheck";
     "relay_degraded" Info after 10, Some("relay_unreachable"),
@@ -117,6 +120,9 @@ items! {
     "relay_overloaded" Warning after 0, None,
         "this relay is short of processor time and refuses some new connections",
         "give it more CPU, or add a relay on a machine with the fleet key: homing fleet relay add URL";
+    "relay_other_version" Warning after 0, None,
+        "this relay denies agents that speak another version of the protocol",
+        "run the same release of Homing on all hosts";
     "relay_other_url" Info after 0, None,
         "this relay denies agents that dial it by another URL",
         "give it their URL with --public-url, or give them its own; for a fleet, on the machine with \
@@ -434,8 +440,14 @@ impl Health {
         self.set("disk_full", full, || format!("no space is left for {}", home.display()));
     }
 
-    /// Clears the conditions that an event raised, once their cause is gone.
+    /// Updates the conditions that follow from the agent's state, or end with it.
     pub fn review(&self, agent: &Agent, now: Now) {
+        let mismatches = agent.version_mismatches(now).into_iter().map(|(peer, who)| {
+            let name = agent.peer(now, peer).record.and_then(|record| record.name.clone());
+            who.advice(&name.map_or_else(|| peer.fmt_short(), |name| name.to_string()))
+        });
+        self.set_all("version_mismatch", mismatches);
+
         if self.holds("clock_skew") && !agent.has_clock_skew(now) {
             self.clear("clock_skew");
         }

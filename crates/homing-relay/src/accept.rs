@@ -9,6 +9,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use futures_util::{FutureExt, TryFutureExt};
+use homing_core::io::MustUpgrade;
 use homing_fleet::oidc::wire;
 use homing_fleet::{announcements, desk};
 use homing_http::server;
@@ -37,12 +38,12 @@ use tokio::time::timeout;
 use tokio_rustls::TlsAcceptor;
 
 use crate::access::Gate;
-use crate::fleet_desk;
 use crate::join_desk::JoinDesk;
 use crate::load::Load;
 use crate::routes::{self, PROTOCOL};
 use crate::socket::ClientSocket;
 use crate::throttle::Throttle;
+use crate::{fleet_desk, versions};
 
 /// The maximum size of a request's headers.
 const HEADER_BYTES_MAX: usize = 16 * 1_024;
@@ -92,6 +93,8 @@ pub(crate) struct Acceptor {
     pub(crate) urls: RelayUrls,
     /// When a client was last denied for signing another URL.
     pub(crate) other_url_signed: Arc<Mutex<Option<Mono>>>,
+    /// When an agent was last denied for its protocol version, and who must upgrade.
+    pub(crate) other_version: Arc<Mutex<Option<(Mono, MustUpgrade)>>>,
     /// Whether a client must sign its TLS session. A signed URL does not include the pin, so it would
     /// also be valid from a relay that has this one's address and another certificate.
     pub(crate) refuses_challenges: bool,
@@ -223,6 +226,12 @@ impl Acceptor {
         let client = client?;
         if self.refuses_challenges && client.mechanism == Mechanism::SignedChallenge {
             let denial = Access::Deny { reason: Some(TLS_ENDED.to_owned()) };
+            return client.authorize_if(denial, &mut socket).await.map(drop);
+        }
+
+        if let Some(who) = versions::mismatch(&request.headers) {
+            *self.other_version.lock() = Some((clock::since_boot(), who));
+            let denial = Access::Deny { reason: Some(versions::denial(who).to_owned()) };
             return client.authorize_if(denial, &mut socket).await.map(drop);
         }
 

@@ -29,6 +29,7 @@ mod socket;
 mod tests;
 mod throttle;
 pub mod validity;
+mod versions;
 
 use std::io;
 use std::net::{Ipv4Addr, Ipv6Addr, SocketAddr};
@@ -183,6 +184,7 @@ impl RelayServer {
             tls: certificate.map(|certificate| certificate.config.into()),
             urls: signed_urls(&reference)?,
             other_url_signed: Arc::default(),
+            other_version: Arc::default(),
             refuses_challenges: listener.pin.is_some() && !front.may_end_tls(),
             well_known: config.well_known,
             rate: config.rate_limit_bytes_per_second,

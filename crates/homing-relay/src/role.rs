@@ -118,10 +118,14 @@ impl RelayRole {
         health.set("relay_discovery_off", is_missed, String::new);
 
         // A denied agent keeps trying, so the condition lasts until it has missed two attempts.
+        let is_recent = |at| clock::since_boot().since(at) < 3 * PROBE_DENIED;
         let denied = self.server().as_ref().and_then(|it| *it.acceptor.other_url_signed.lock());
-        let is_recent = denied.is_some_and(|at| clock::since_boot().since(at) < 3 * PROBE_DENIED);
         let own_url = || format!("its URL is {}", self.reference.url);
-        health.set("relay_other_url", is_recent, own_url);
+        health.set("relay_other_url", denied.is_some_and(is_recent), own_url);
+
+        let denied = self.server().as_ref().and_then(|it| *it.acceptor.other_version.lock());
+        let advice = denied.filter(|(at, _)| is_recent(*at)).map(|(_, who)| who.advice("an agent"));
+        health.set_all("relay_other_version", advice.into_iter());
     }
 
     /// Updates the document served at `/.well-known/homing`.

@@ -335,6 +335,9 @@ impl Dialer {
         if let Some(skew) = self.health.text_of("clock_skew") {
             error = problem::with_wrong_clock(error, failure, &skew);
         }
+        if let Some(advice) = self.health.text_of("version_mismatch") {
+            error = problem::with_other_versions(error, failure, &advice);
+        }
         if !self.transport.facts().online {
             error = problem::with_dead_relays(error, failure, &self.transport.relays());
         }

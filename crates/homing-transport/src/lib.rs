@@ -106,6 +106,7 @@ pub use links::MessageBytes;
 pub use network_watch::own_v4;
 pub use path::{PathView, Via};
 pub use proxy::Proxy;
+pub use relays::MESH_VERSION_HEADER;
 pub use relays::causes::SELF_MADE_NAME;
 pub use relays::client::read_relay_frame;
 pub use stale_acks::blank_stale_acks;

@@ -9,6 +9,7 @@ use homing_api::peers::PeerSummary;
 use homing_api::trust::TrustState as ApiTrustState;
 use homing_api::{Schema, Stamp, words};
 use homing_core::Agent;
+use homing_core::io::MustUpgrade;
 use homing_core::io::{Event, FleetChange, FleetEvent, MessageEvent, ReferenceEvent, TrustState};
 use homing_core::view::PeerView;
 use homing_os::clock;
@@ -215,6 +216,11 @@ fn describe(event: &Event, who: &dyn Fn(&NodeId) -> PeerSummary) -> EventParts {
             "the clocks of this machine and a peer differ too much".into(),
             json!({"offset_ms": offset_ms}),
         ),
+        Event::VersionMismatch { peer, who: older } => {
+            let older_side = if *older == MustUpgrade::Peer { "peer" } else { "this_agent" };
+            let text = older.advice(&who(peer).label());
+            ("version_mismatch", Some(who(peer)), text, json!({"must_upgrade": older_side}))
+        }
         Event::Misbehaviour { what, .. } => {
             ("misbehaviour", None, format!("a peer was refused: {what}"), json!({"what": what}))
         }

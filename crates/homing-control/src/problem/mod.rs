@@ -194,6 +194,15 @@ pub fn with_wrong_clock(mut error: ApiError, failure: &Failure, skew: &str) -> A
         .hint("set the clock with NTP: timedatectl set-ntp true; then retry")
 }
 
+/// Adds the peers and relays with another protocol version as a possible cause of an unreachable peer.
+pub fn with_other_versions(error: ApiError, failure: &Failure, advice: &str) -> ApiError {
+    if !is_unreachable(failure) {
+        return error;
+    }
+    let before = error.why.as_ref().map_or_default(|why| format!("{why}; "));
+    error.why(format!("{before}{advice}"))
+}
+
 /// Explains how to find a silent peer when no relay or neighbour can report its new address.
 pub fn without_relay(error: ApiError) -> ApiError {
     if error.code != Code::PeerOffline {

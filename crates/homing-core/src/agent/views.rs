@@ -17,8 +17,8 @@ use crate::audit::NoteKey;
 use crate::audit::history::LogEvidence;
 use crate::fleets::limits::{CARRIED_MAX, CONTACTS_MAX, MEMBERS_MAX};
 use crate::io::{
-    AttestationView, Challenge, DhtView, Failure, FleetView, GossipView, LinkId, PeerRef,
-    ReferenceKey, ReferenceView, RosterEntry, TrustState,
+    AttestationView, Challenge, DhtView, Failure, FleetView, GossipView, LinkId, MustUpgrade,
+    PeerRef, ReferenceKey, ReferenceView, RosterEntry, TrustState,
 };
 use crate::limits::RECORDS_PUBLIC_MAX;
 use crate::links::Link;
@@ -141,6 +141,12 @@ impl Agent {
     #[must_use]
     pub fn has_clock_skew(&self, now: Now) -> bool {
         self.state.connections.clock_skews.any(now.mono)
+    }
+
+    /// Lists the peers that were recently refused for their protocol version.
+    #[must_use]
+    pub fn version_mismatches(&self, now: Now) -> Vec<(NodeId, MustUpgrade)> {
+        self.state.connections.other_versions.recent(now.mono).collect()
     }
 
     /// Returns what decides whether a peer and this agent may use each other's services.

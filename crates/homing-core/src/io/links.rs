@@ -1,8 +1,11 @@
 //! The types for dials, links and this node's endpoints.
 
+use std::cmp::Ordering;
 use std::net::SocketAddr;
 
 use homing_types::{InstanceId, NodeId, RelayRef, Wall};
+
+use crate::message::MESH_VERSION;
 
 use crate::ids::{DialId, LinkId};
 use crate::message::Network;
@@ -93,4 +96,34 @@ pub enum DialTarget {
     },
     /// The node behind a relay: its record is fetched over HTTPS first.
     Relay(RelayRef),
+}
+
+/// The side that has the older protocol version.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum MustUpgrade {
+    /// This daemon.
+    ThisAgent,
+    /// The other one.
+    Peer,
+}
+
+impl MustUpgrade {
+    /// Compares a peer's version with ours. Returns `None` if they are the same.
+    #[must_use]
+    pub fn beside(theirs: u32) -> Option<Self> {
+        match theirs.cmp(&MESH_VERSION) {
+            Ordering::Less => Some(Self::Peer),
+            Ordering::Equal => None,
+            Ordering::Greater => Some(Self::ThisAgent),
+        }
+    }
+
+    /// Says so in a sentence about `peer`.
+    #[must_use]
+    pub fn advice(self, peer: &str) -> String {
+        match self {
+            Self::Peer => format!("{peer} runs an older version of Homing; upgrade it there"),
+            Self::ThisAgent => format!("{peer} runs a newer version of Homing; upgrade it here"),
+        }
+    }
 }

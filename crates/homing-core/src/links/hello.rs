@@ -34,8 +34,8 @@ pub(crate) fn binds(record: &Record, endpoint: InstanceId, proof: Option<&[u8]>)
 /// The reason a `Hello` is rejected.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub(crate) enum HelloError {
-    #[error("version {0} is not supported")]
-    Version(u32),
+    #[error("it speaks version {version} of the protocol, not {MESH_VERSION}")]
+    Version { peer: NodeId, version: u32 },
     #[error(transparent)]
     Record(#[from] RecordError),
     #[error("the record does not match this link's endpoint")]
@@ -46,7 +46,7 @@ impl HelloError {
     /// Returns the reason to send to the peer.
     pub(crate) fn bye(&self) -> ByeReason {
         match self {
-            HelloError::Version(_) => ByeReason::Version,
+            HelloError::Version { .. } => ByeReason::Version,
             HelloError::Record(RecordError::FromTheFuture { .. }) => ByeReason::ClockSkew,
             HelloError::Record(_) | HelloError::Endpoint => ByeReason::RecordRefused,
         }
@@ -55,7 +55,7 @@ impl HelloError {
     /// Returns whether an honest peer could not have sent it.
     pub(crate) fn is_misbehaviour(&self) -> bool {
         match self {
-            HelloError::Version(_) => false,
+            HelloError::Version { .. } => false,
             HelloError::Record(e) => {
                 !matches!(e, RecordError::Expired { .. } | RecordError::FromTheFuture { .. })
             }
@@ -72,10 +72,6 @@ pub(crate) fn verify<'a>(
     remote: InstanceId,
     valid: impl FnOnce(NodeId) -> Option<&'a Record>,
 ) -> Result<Record, HelloError> {
-    // Later versions remain compatible; version zero does not exist.
-    if hello.version < MESH_VERSION {
-        return Err(HelloError::Version(hello.version));
-    }
     let unverified = UnverifiedRecord::parse(&hello.record)?;
     let record = match valid(unverified.claimed_node_id()) {
         Some(known) if known.bytes() == hello.record => known.clone(),
@@ -85,8 +81,14 @@ pub(crate) fn verify<'a>(
     if record.is_retirement() || !binds(&record, remote, proof) {
         return Err(HelloError::Endpoint);
     }
+
+    // This comes last, so that nobody can have another agent reported as outdated.
+    if hello.version != MESH_VERSION {
+        return Err(HelloError::Version { peer: record.node_id(), version: hello.version });
+    }
     Ok(record)
 }
+
 /// Sanitises and truncates a peer's software version for display.
 pub(crate) fn software(reported: &str) -> String {
     reported.chars().filter(|c| !c.is_control()).take(SOFTWARE_CHARS_MAX).collect()

@@ -89,6 +89,7 @@ impl Checks {
             Notice::NameMoved { .. } => "name_moved",
             Notice::LogForked { .. } => "log_forked",
             Notice::ClockSkew { .. } => "clock_skew",
+            Notice::VersionMismatch { .. } => "version_mismatch",
             Notice::Misbehaviour { .. } => "misbehaviour",
             _ => "other",
         };

@@ -14,6 +14,7 @@ use bao_tree::blake3;
 use bytes::{Buf, BufMut, Bytes, BytesMut};
 use data_encoding::{BASE64, BASE64URL_NOPAD};
 use futures_util::{SinkExt, StreamExt};
+use homing_core::message::MESH_VERSION;
 use homing_http::Stream;
 use hyper::{HeaderMap, StatusCode, header};
 use iroh::{EndpointId, SecretKey};
@@ -29,6 +30,8 @@ use super::causes;
 use crate::https::{self, Http};
 use crate::relay_server::{RelayServer, Socket, TcpHandle, is_about_certificate};
 
+/// The header in which an agent tells a relay its [`MESH_VERSION`].
+pub const MESH_VERSION_HEADER: &str = "homing-mesh-version";
 const RELAY_PATH: &str = "/relay";
 /// The version whose signed challenge covers the relay's URL. Nothing else differs from version 2.
 const V3: &str = "iroh-relay-v3";
@@ -97,7 +100,8 @@ pub(super) async fn handshake(
         .header(header::UPGRADE, "websocket")
         .header(header::SEC_WEBSOCKET_VERSION, "13")
         .header(header::SEC_WEBSOCKET_KEY, BASE64.encode(&SecretKey::generate().to_bytes()[..16]))
-        .header(header::SEC_WEBSOCKET_PROTOCOL, PROTOCOLS.join(", "));
+        .header(header::SEC_WEBSOCKET_PROTOCOL, PROTOCOLS.join(", "))
+        .header(MESH_VERSION_HEADER, MESH_VERSION);
     if let Some(pass) = pass {
         request = request.header(header::AUTHORIZATION, format!("Bearer {pass}"));
     }

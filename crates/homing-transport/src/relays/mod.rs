@@ -27,6 +27,8 @@ mod survey;
 mod switch;
 mod uplink;
 
+pub use client::MESH_VERSION_HEADER;
+
 use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU32, Ordering};

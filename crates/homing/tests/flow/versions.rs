@@ -1,8 +1,14 @@
-//! Tests that the program's version is shown, for this program and for its peers.
+//! Tests that the program's version is shown, for this program and for its peers, and that another
+//! version of the protocol is refused.
 
+use std::io::{self, Read, Write};
+use std::net::{SocketAddr, TcpListener, TcpStream};
 use std::process::Command;
+use std::thread;
 
-use homing_testing::until;
+use homing_core::message::MESH_VERSION;
+use homing_testing::{ReservedPort, until};
+use homing_transport::MESH_VERSION_HEADER;
 
 use crate::flow::fleet::invite;
 use crate::flow::forward::pair;
@@ -37,4 +43,47 @@ fn status_and_the_list_of_members_show_the_version_of_each_peer() {
     }
     let narrow = finished(a.command(&["status"]).env("COLUMNS", "80").output().unwrap()).stdout;
     assert!(narrow.lines().next().unwrap().ends_with("VERSION"), "a table at 80 columns: {narrow}");
+}
+
+/// Passes connections on to a relay, and changes the protocol version that each of them names.
+fn pose_as(version: u32, front: TcpListener, relay: SocketAddr) {
+    for mut agent in front.incoming().map_while(Result::ok) {
+        let mut request = Vec::new();
+        let mut byte = [0];
+        while !request.ends_with(b"\r\n\r\n") && agent.read_exact(&mut byte).is_ok() {
+            request.extend(byte);
+        }
+        let header = |version| format!("{MESH_VERSION_HEADER}: {version}");
+        let request = String::from_utf8(request).unwrap();
+        let request = request.replace(&header(MESH_VERSION), &header(version));
+
+        let Ok(mut relay) = TcpStream::connect(relay) else { return };
+        relay.write_all(request.as_bytes()).unwrap();
+        let (mut to_agent, mut from_relay) =
+            (agent.try_clone().unwrap(), relay.try_clone().unwrap());
+        thread::spawn(move || io::copy(&mut agent, &mut relay));
+        thread::spawn(move || io::copy(&mut from_relay, &mut to_agent));
+    }
+}
+
+#[test]
+fn a_relay_and_an_agent_of_another_version_both_say_which_must_upgrade() {
+    for (version, agent_says, relay_says) in [
+        (MESH_VERSION - 1, "upgrade this agent", "upgrade it there"),
+        (MESH_VERSION + 1, "upgrade the relay", "upgrade it here"),
+    ] {
+        let (front, port) = (TcpListener::bind("127.0.0.1:0").unwrap(), ReservedPort::any());
+        let url = format!("http://{}/", front.local_addr().unwrap());
+        let (mut relay, mut agent, address) = (Home::new(), Home::new(), port.address());
+        let place = ["--listen", &address.to_string(), "--quic-port", "0", "--public-url", &url];
+        relay.spawn(&[&["relay", "serve", "--plain-http"], &place[..]].concat());
+        relay.until_ok(&["wait", "online", "--timeout", "1s"]);
+        thread::spawn(move || pose_as(version, front, address));
+
+        agent.spawn(&["daemon", "run", "--listen", "127.0.0.1:0", "--relay", &url]);
+        agent.until_json(&["netcheck"], |check| {
+            check["relays"][0]["error"].to_string().contains(agent_says)
+        });
+        relay.until_json(&["info"], |info| info["health"].to_string().contains(relay_says));
+    }
 }

@@ -176,6 +176,9 @@ impl Context<'_, Connections> {
                 self.report_untimely_record(record.node_id(), record.issued);
             }
         }
+        if let HelloError::Version { peer, version } = *error {
+            self.report_other_version(id, peer, version);
+        }
         if error.is_misbehaviour() {
             self.notify(Event::Misbehaviour { link: id, what: error.to_string() });
         }
@@ -202,6 +205,7 @@ impl Context<'_, Connections> {
             return self.close(id, reason);
         }
         self.own().links.prove(id, identity);
+        self.own().other_versions.forget(peer);
         // A peer that dials again may have lost the link that is quiet here.
         self.use_links_of(peer);
         self.own().last_seen.insert(peer, now.wall);

@@ -17,6 +17,7 @@ mod pace;
 mod schedule;
 mod upkeep;
 mod usage;
+mod versions;
 mod watches;
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -49,6 +50,7 @@ pub(crate) struct Connections {
     pub last_addresses: BTreeMap<NodeId, Vec<SocketAddr>>,
     pub last_seen: BTreeMap<NodeId, Wall>,
     pub clock_skews: ClockSkews,
+    pub other_versions: versions::OtherVersions,
     /// When this agent was last behind with its own work.
     pub stalled_at: Option<Mono>,
     pub lags: lags::Lags,

@@ -130,6 +130,38 @@ fn early_in_a_run_a_higher_sequence_is_outbid_but_only_twice() {
 }
 
 #[test]
+fn another_version_is_refused_and_reported_until_the_peer_links() {
+    use crate::io::MustUpgrade;
+    use crate::message::MESH_VERSION;
+
+    let mut world = World::new();
+    world.start(1, settings(1, 1));
+    let theirs = record(5, 1, WALL, world.clock(1).wall);
+    let greet = |world: &mut World, version, remote| {
+        let Message::Hello(greeting) = hello(&theirs) else { panic!() };
+        let link = world.stranger(1, remote);
+        world.inject(1, link, Message::Hello(Hello { version, ..greeting }));
+        (world.was_closed(1, link), world.agent(1).version_mismatches(world.clock(1)))
+    };
+    let refused = Some(ByeReason::Version);
+
+    // Neither a forger nor a stranger with a later version is believed.
+    let forged = greet(&mut world, MESH_VERSION - 1, instance(6, 1, 1));
+    assert_eq!(forged, (Some(ByeReason::RecordRefused), vec![]));
+    assert_eq!(greet(&mut world, MESH_VERSION + 1, theirs.instance), (refused, vec![]));
+
+    for _ in 0..2 {
+        let older = greet(&mut world, MESH_VERSION - 1, theirs.instance);
+        assert_eq!(older, (refused, vec![(theirs.node_id(), MustUpgrade::Peer)]));
+    }
+    let reports =
+        world.events(1).into_iter().filter(|e| matches!(e, Event::VersionMismatch { .. }));
+    assert_eq!(reports.count(), 1);
+
+    assert_eq!(greet(&mut world, MESH_VERSION, theirs.instance), (None, vec![]));
+}
+
+#[test]
 fn a_record_that_is_not_right_is_refused_by_name() {
     let mut world = World::new();
     world.start(1, settings(1, 1));
