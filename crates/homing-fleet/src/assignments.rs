@@ -22,8 +22,6 @@ use crate::{clock, free_names};
 /// How long a running member may take to use a confirmation.
 const ADOPTION_TIMEOUT: Duration = Duration::from_secs(10);
 const POLL_INTERVAL: Duration = Duration::from_millis(150);
-/// The part of a software string that stands for taking an assigned name or tags.
-const ASSIGN_MARK: &str = "+assign";
 
 impl Admin<'_> {
     /// Gives a member another name, other tags or both. One that is away takes them when it returns.
@@ -41,13 +39,6 @@ impl Admin<'_> {
         let members = self.members(&ledger).await?;
         let member = self.find(ledger.name(), &members, &request.member).await?;
         let id = member.node_id;
-        // What is signed cannot be taken back, and would apply by surprise after an upgrade.
-        if member.software.as_ref().is_some_and(|software| !software.contains(ASSIGN_MARK)) {
-            let message = format!("{} cannot take another name or other tags", request.member);
-            return Err(ApiError::new(Code::Usage, message)
-                .why("it runs an older version, so nothing was signed")
-                .hint("upgrade it, then repeat this"));
-        }
         let entry = entries.iter().find(|entry| entry.membership.node_id() == id);
         let entry = entry.ok_or_else(|| self.members_unknown(&ledger))?;
         let has_name = |other: &&RosterEntry| name.is_some() && name_of(&ledger, other) == name;

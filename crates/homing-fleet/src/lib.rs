@@ -73,5 +73,4 @@ pub use keyring::Keyring;
 pub use policy::example_of;
 pub use policy_conflict::describe_conflict;
 pub use policy_review::PolicyReview;
-pub use policy_review::SOFTWARE_MARK;
 pub use removals::Plan;

@@ -5,21 +5,12 @@ use std::collections::BTreeSet;
 use homing_api::documents::FleetMember;
 use homing_api::fleet_services::FleetService;
 use homing_api::words::abridged;
+use homing_types::Service;
 use homing_types::fleet::{ADMIN_TAG, Ledger, Policy, PolicyPart, Reason, Rule, Selector};
-use homing_types::{NodeId, Service};
 use serde::Serialize;
 
 use crate::policy_tests::Subject;
 
-/// Ends the software string of this daemon, and says which policies, notices and keys it reads. The
-/// version number cannot tell, because builds on both sides of each change share one.
-pub const SOFTWARE_MARK: &str = "+fleets2+limits+assign+keys+holders+exact";
-/// The part of the mark that stands for the full form.
-const FULL_FORM_MARK: &str = "+fleets2";
-/// The part of the mark that stands for tools, methods, paths and rates.
-const LIMITS_MARK: &str = "+limits";
-/// The part of the mark that stands for exact paths.
-const EXACT_MARK: &str = "+exact";
 /// The members, services or tools that one remark names.
 const NAMED_MAX: usize = 6;
 
@@ -30,8 +21,6 @@ pub struct PolicyReview {
     pub warnings: Vec<String>,
     /// Limits of the policy's effect.
     pub notes: Vec<String>,
-    /// The members that are not known to read the full form of a policy, or the limits in this one.
-    pub outdated_members: Vec<NodeId>,
     /// The number of tests that passed. The others are about a tag that no member has.
     pub tests_passed: usize,
 }
@@ -66,8 +55,7 @@ impl PolicyReview {
             );
         }
         review.check_tun(policy, &subjects);
-        review.check_versions(policy, members);
-        review.check_limits(policy, members);
+        review.check_limits(policy);
         review
     }
 
@@ -134,72 +122,16 @@ impl PolicyReview {
         }
     }
 
-    fn check_versions(&mut self, policy: &Policy, members: &[FleetMember]) {
-        let is_current = |software: &str| software.contains(FULL_FORM_MARK);
-        let mut labels = Vec::new();
-        for member in members.iter().filter(|m| !m.software.as_deref().is_some_and(is_current)) {
-            let software = member.software.as_deref().unwrap_or("version unknown");
-            labels.push(format!("{} ({software})", Subject::of_member(member).label));
-            self.outdated_members.push(member.node_id);
-        }
-        let labels = labels.join(", ");
-        match (policy.has_basic_form(), self.outdated_members.is_empty()) {
-            (false, false) => self.warnings.push(format!(
-                "members with an older version cannot read this policy, and deny everything until \
-                 they are upgraded: {labels}"
-            )),
-            (false, true) if members.is_empty() => self.notes.push(
-                "members with an older version cannot read this policy and deny everything; only \
-                 a running member can list them"
-                    .to_owned(),
-            ),
-            (true, false) => self.notes.push(format!(
-                "members with an older version apply this policy, but not to other names under \
-                 which they expose a port: {labels}"
-            )),
-            (_, true) => {}
-        }
-    }
-
-    /// Says what rules with limits take away besides, and which members cannot apply them.
-    fn check_limits(&mut self, policy: &Policy, members: &[FleetMember]) {
-        let limited: Vec<_> = policy.rules.iter().filter(|rule| rule.has_limits()).collect();
-        let (mark, beside) = if policy.needs_strict_form() {
-            (EXACT_MARK, " in a policy with an exact path")
-        } else {
-            (LIMITS_MARK, "")
-        };
-        let is_readable = policy.has_form_without_limits();
-        let is_target = |member: &Subject| {
-            !is_readable || limited.iter().any(|rule| policy.selects(&rule.to, member.party()))
-        };
-        let mut labels = Vec::new();
-        for member in members {
-            let subject = Subject::of_member(member);
-            let is_current = member.software.as_deref().is_some_and(|s| s.contains(mark));
-            if !is_current && is_target(&subject) {
-                labels.push(subject.label);
-                if !self.outdated_members.contains(&member.node_id) {
-                    self.outdated_members.push(member.node_id);
-                }
-            }
-        }
-        let effect =
-            if is_readable { "refuse the callers of such rules" } else { "deny everything" };
-        let problem = format!(
-            "members with an older version cannot apply tools, methods, paths and rates{beside}, and \
-             {effect} until they are upgraded"
-        );
-        if !labels.is_empty() {
-            self.warnings.push(format!("{problem}: {}", labels.join(", ")));
-        } else if members.is_empty() && !limited.is_empty() {
-            self.notes.push(format!("{problem}; only a running member can list them"));
+    /// Says what rules with limits take away besides.
+    fn check_limits(&mut self, policy: &Policy) {
+        if !policy.has_limits() {
+            return;
         }
         let mut allowed = policy.rules.iter().filter(|r| !r.denies()).flat_map(|r| &r.services);
-        if !limited.is_empty() && allowed.any(|service| service.as_str() == Service::TUN) {
+        if allowed.any(|service| service.as_str() == Service::TUN) {
             self.notes.push("a caller whom a rule limits gets no tun at that member".to_owned());
         }
-        if !limited.is_empty() && policy.rules.iter().any(|rule| rule.require.is_some()) {
+        if policy.rules.iter().any(|rule| rule.require.is_some()) {
             self.notes.push(
                 "attestation is checked when a stream opens, so one rule's `require` holds for all \
                  of a caller's requests to that service"

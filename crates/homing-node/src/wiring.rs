@@ -332,8 +332,7 @@ impl Resources {
             public: self.config.relay.enabled || self.config.registry.enabled,
             services: self.services(),
             software: format!(
-                "homing {VERSION}{}{}",
-                homing_fleet::SOFTWARE_MARK,
+                "homing {VERSION}{}",
                 if self.config.registry.enabled { homing_core::io::REGISTRY_MARK } else { "" }
             ),
             record_lifetime: self.config.signed_lifetime(),

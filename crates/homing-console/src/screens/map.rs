@@ -213,7 +213,6 @@ fn cause(reason: &str, has_fleet: bool) -> &'static str {
         "offline" => "Offline",
         "denied" if has_fleet => "Not allowed by the policy",
         "denied" => "Their grant does not include console-calls",
-        "too_old" => "Running an older version",
         "not_asked" => "Not asked yet",
         _ => "No answer",
     }

@@ -236,12 +236,6 @@ fn show(session: &Session, file: &Path) -> Outcome {
 }
 
 fn deliver(session: &Session, record: &Record, to: Option<&Path>) -> Outcome {
-    if record.certificate().is_some() {
-        session.out.advise(
-            "note: this key is protected. A registry that answers \"the body is not an agent \
-             record\" is too old for such keys and must be upgraded",
-        );
-    }
     let Some(file) = to else { return raw(record.bytes()) };
     save(file, record.bytes())?;
     let view = RecordView::of(record, Some(file.display().to_string()));

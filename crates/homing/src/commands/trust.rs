@@ -195,7 +195,7 @@ pub(crate) async fn handshake(session: &Session, args: &HandshakeArgs) -> Outcom
         for line in Opening::lines(change.opens.as_deref(), &name) {
             output::inform(&format!("its approval {line}"));
         }
-        advise_approval(session, &name, args).await;
+        advise_approval(session, &name).await;
         output::inform(&format!("waiting for {name} to approve the request"));
         wait_for_approval(session, &id, if needs_more { &allow } else { &[] }).await?;
         (change.state, needs_more) = (TrustState::Mutual, false);
@@ -211,7 +211,7 @@ pub(crate) async fn handshake(session: &Session, args: &HandshakeArgs) -> Outcom
         advise_closing(session, &change);
     }
     if needs_more || change.state == TrustState::Requested {
-        advise_approval(session, &name, args).await;
+        advise_approval(session, &name).await;
     }
     let was_mutual = !is_new_grant && before.is_some_and(|e| e.trust.state == TrustState::Mutual);
     if was_mutual && let Some(expires) = args.expires {
@@ -257,16 +257,12 @@ fn advise_closing(session: &Session, change: &TrustChange) {
 }
 
 /// Prints the command for the other side. It has our node ID, because anyone can claim our name.
-async fn advise_approval(session: &Session, peer: &str, args: &HandshakeArgs) {
+async fn advise_approval(session: &Session, peer: &str) {
     if let Ok(client) = session.client()
         && let Ok(info) = client.info().await
     {
         let id = info.node_id.fmt_short();
         session.out.advise(&format!("on {peer}, its owner runs: homing approve {id}"));
-        if args.offer.is_some() {
-            // That version takes the offer for the request.
-            session.out.advise("with Homing 0.3 or older, they have to add --allow SERVICE");
-        }
     }
 }
 

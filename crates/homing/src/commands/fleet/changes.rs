@@ -74,9 +74,6 @@ pub(super) async fn delegate(context: &Context<'_>, args: DelegateArgs) -> Outco
         context.admin.delegate(fleet, name, &path).await?
     };
     report(context, &change, &format!("wrote the key of delegate {name} to {}", path.display()));
-    if args.invite_only {
-        context.advise("note: relays and members of earlier versions refuse those that it invites");
-    }
     if args.confirm_only && args.tag.is_empty() {
         context.advise("warning: without --tag, it can only confirm members that have no tags");
     }

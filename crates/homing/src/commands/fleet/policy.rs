@@ -228,7 +228,7 @@ async fn check(context: &Context<'_>, mut file: Option<PathBuf>) -> Outcome {
         "schema": "homing.fleet_policy_check/v1", "valid": true,
         "default": policy.default, "rules": policy.rules.len(), "tests": policy.tests.len(),
         "warnings": review.warnings, "notes": review.notes,
-        "outdated_members": review.outdated_members, "tests_passed": review.tests_passed,
+        "tests_passed": review.tests_passed,
     });
     let out = context.session.out;
     out.result(&value, Vec::new, || {

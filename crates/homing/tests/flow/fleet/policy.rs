@@ -46,8 +46,6 @@ fn groups_patterns_and_ranges_are_reviewed_tested_and_enforced() {
     for expected in ["tag:cache", "nobody.research", "locks out the administrator laptop"] {
         assert!(warnings.contains(expected), "{expected}: {warnings}");
     }
-    let file = write(admin, "policy.toml", POLICY);
-    admin.until_json(&["fleet", "policy", "check", &file], |r| r["outdated_members"] == json!([]));
     until_refused(&worker, "db-1.research", "8101", "policy_denied");
     until("the range is open", || open(&worker, "db-1.research", "8080"));
 
