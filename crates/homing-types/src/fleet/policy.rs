@@ -57,9 +57,6 @@ pub struct Policy {
     pub tests: Vec<PolicyTest>,
     #[serde(skip)]
     lineage: Option<succession::Lineage>,
-    /// Whether it was signed with port ranges that older members take for names.
-    #[serde(skip)]
-    has_bare_ranges: bool,
 }
 
 /// The outcome of a rule.
@@ -94,7 +91,7 @@ pub struct Rule {
     #[n(4)]
     #[serde(skip_serializing_if = "Option::is_none")]
     pub action: Option<Action>,
-    /// A [`Requirement`] for callers. It is text so that older members can still read the policy.
+    /// A [`Requirement`] for callers. It is text, so that an unknown one denies by this rule alone.
     #[n(5)]
     #[serde(skip_serializing_if = "Option::is_none")]
     pub require: Option<String>,
@@ -183,7 +180,6 @@ impl Policy {
             rules: Vec::new(),
             tests: Vec::new(),
             lineage: None,
-            has_bare_ranges: false,
         }
     }
 

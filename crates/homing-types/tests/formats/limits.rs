@@ -1,17 +1,15 @@
-//! Rules and grants that name tools, methods, paths or a rate, and what older versions read.
+//! Rules and grants that name tools, methods, paths or a rate.
 
 use std::assert_matches;
 
 use data_encoding::HEXLOWER;
-use homing_types::fleet::{Action, Party, Policy, Reason, Rule, Verdict};
+use homing_types::fleet::{Party, Policy, Reason, Verdict};
 use homing_types::permit::{Ask, Backend, CallLimits, ExampleRequest, Filter, GrantLimits, McpAsk};
 use homing_types::sign1::{self, Domain};
 use homing_types::statement::SignedStatement;
 use homing_types::{
     Name, NodeId, Service, Statement, StatementError, StatementKind, UnverifiedStatement, cbor,
 };
-use minicbor::bytes::ByteVec;
-use minicbor::{Decode, Encode};
 use proptest::collection::vec;
 use proptest::prelude::*;
 use proptest::sample::select;
@@ -47,28 +45,6 @@ fn tool(name: &str) -> Ask<'_> {
 
 fn lab() -> Name {
     "lab".parse().expect("a valid name")
-}
-
-/// The keys of a signed policy that a member without limits reads.
-#[derive(Encode, Decode)]
-#[cbor(map)]
-struct Older {
-    #[n(1)]
-    default: Action,
-    #[n(2)]
-    rules: Vec<Rule>,
-    #[n(3)]
-    full: Option<ByteVec>,
-}
-
-/// Returns what members read that know the full form, and those that know only the basic one.
-fn as_read_by_older(policy: &Policy) -> [Policy; 2] {
-    let bytes = cbor::encode(policy);
-    [true, false].map(|knows_full_form| {
-        let mut older: Older = cbor::decode(&bytes, 50_000).expect("an older form");
-        older.full = older.full.filter(|_| knows_full_form);
-        cbor::decode(&cbor::encode(&older), 50_000).expect("a policy")
-    })
 }
 
 fn rules() -> impl Strategy<Value = Vec<Value>> {
@@ -127,33 +103,6 @@ proptest! {
                 prop_assert!(expected || !exposed.decide(&ask).allows, "{:?}", ask);
             }
         }
-    }
-
-    #[test]
-    fn an_older_member_serves_only_what_has_no_limits(default in select(vec!["allow", "deny"]), rules in rules()) {
-        let written = policy(default, &rules);
-        let attested = Some("tdx".parse().unwrap());
-        for older in as_read_by_older(&written) {
-            prop_assert!(!older.has_limits());
-            for (called, ports) in [("mcp", &[][..]), ("mcp", &[80][..]), ("80", &[][..]), ("tun", &[][..])] {
-                let (old, new) = (decide(&older, called, ports), decide(&written, called, ports));
-                if old.allowed && (old.requirement.is_none() || old.requirement == attested) {
-                    prop_assert!(new.permit(&lab()).is_unlimited(), "{} {:?}", called, ports);
-                    prop_assert_eq!(new.requirement, old.requirement);
-                }
-            }
-        }
-    }
-}
-
-#[test]
-fn an_older_caller_may_try_a_limited_service_and_keeps_the_others() {
-    let written =
-        policy("allow", &[json!({"services": "mcp", "tools": "delete", "action": "deny"})]);
-    for older in as_read_by_older(&written) {
-        let (limited, other) = (decide(&older, "mcp", &[]), decide(&older, "web", &[]));
-        assert!(limited.allowed && limited.requirement.unwrap().check(&[]).is_err());
-        assert_eq!((other.allowed, other.requirement), (true, None));
     }
 }
 
@@ -294,13 +243,32 @@ fn limits_that_could_be_bypassed_are_not_signed() {
     }
 }
 
-#[test]
-fn vectors() {
+fn example_policy() -> Policy {
     let rules = [
         json!({"services": "mcp", "tools": "delete", "action": "deny"}),
         json!({"services": "api", "methods": "GET", "paths": "/v1/", "rate": "100/m"}),
     ];
-    let (written, signed) = (policy("allow", &rules), grant(Some(&["mcp", "ssh"]), "mcp").unwrap());
+    policy("allow", &rules)
+}
+
+#[test]
+fn a_policy_that_0_5_0_signed_keeps_its_meaning() {
+    // Key 2 has the stand-in rules for older members, and key 5 the policy itself.
+    let stored = "\
+        a301010282a501820180028201800381636d637005757464782c757067726164655f686f6d696e673d303006\
+        7839746869732076657273696f6e206f6620486f6d696e672063616e6e6f74206170706c7920746869732072\
+        756c653b2075706772616465206974a5018201800282018003816361706905757464782c757067726164655f\
+        686f6d696e673d3030067839746869732076657273696f6e206f6620486f6d696e672063616e6e6f74206170\
+        706c7920746869732072756c653b2075706772616465206974055846a401010282a501820180028201800381\
+        636d6370040207816664656c657465a601820180028201800381636170690881634745540981642f76312f0a\
+        653130302f6d03800480";
+    let stored = HEXLOWER.decode(stored.as_bytes()).unwrap();
+    assert_eq!(cbor::decode::<Policy>(&stored, 50_000), Ok(example_policy()));
+}
+
+#[test]
+fn vectors() {
+    let (written, signed) = (example_policy(), grant(Some(&["mcp", "ssh"]), "mcp").unwrap());
     let made = json!({
         "statement": {
             "spec": "spec/03-trust.md",
@@ -311,7 +279,6 @@ fn vectors() {
         "policy": {
             "spec": "spec/20-fleets.md",
             "written": written,
-            "without_limits": as_read_by_older(&written)[0],
             "encoded": HEXLOWER.encode(&cbor::encode(&written)),
         },
     });

@@ -1,12 +1,10 @@
 //! The policy engine against a naive reference, the signed form, and conflicts between signers.
 
-use std::assert_matches;
-
 use homing_types::fleet::limits::{POLICIES_MAX, POLICY_ANCESTORS_MAX};
 use homing_types::fleet::*;
 use homing_types::{IdentityKey, Name, NodeId, Service, Wall, cbor};
+use minicbor::Encode;
 use minicbor::bytes::ByteVec;
-use minicbor::{Decode, Encode};
 use proptest::collection::vec;
 use proptest::prelude::*;
 use proptest::sample::select;
@@ -121,34 +119,6 @@ fn reference(
     (!must_be_named && allows(&file["default"]), None)
 }
 
-/// The keys of a signed policy that an older member reads.
-#[derive(Encode, Decode)]
-#[cbor(map)]
-struct Basic {
-    #[n(1)]
-    default: Action,
-    #[n(2)]
-    rules: Vec<Rule>,
-}
-
-/// Returns what an older member reads, for which a range is only a name.
-fn as_read_by_old(policy: &Policy) -> Policy {
-    let Basic { default, mut rules } =
-        cbor::decode(&cbor::encode(policy), limits::NOTICE_BYTES_MAX).expect("a basic form");
-    assert!(rules.len() <= 128);
-    for rule in &mut rules {
-        assert!(rule.services.len() <= 16);
-        for side in [&rule.from, &rule.to] {
-            use Selector::{Any, Name, Node, Tag};
-            assert_matches!(side, Any | Tag(_) | Name(_) | Node(_), "{side}");
-        }
-        rule.services.retain(|entry| !entry.as_str().contains('-'));
-    }
-    let mut old = Policy::new(default);
-    old.rules = rules;
-    old
-}
-
 proptest! {
     #![proptest_config(
         ProptestConfig { cases: 256, rng_seed: proptest::test_runner::RngSeed::Fixed(1), ..Default::default() }
@@ -159,9 +129,8 @@ proptest! {
         let (written, members) = (policy(&file), members());
         let mut ledger = fleet();
         let signed = Notice::parse(set(&mut ledger, 1, written.clone()).bytes()).unwrap();
-        let (policy, old) = (signed.policy().unwrap().1, as_read_by_old(&written));
+        let policy = signed.policy().unwrap().1;
         prop_assert_eq!(policy, &written);
-        let has_basic_form = policy.has_basic_form();
         let shadowed: Vec<_> = (1..=policy.rules.len()).filter(|n| !policy.shadows_of(*n).is_empty()).collect();
         for (from, to) in members.iter().flat_map(|a| members.iter().map(move |b| (a, b))) {
             for called in CALLED {
@@ -172,9 +141,6 @@ proptest! {
 
                 let by_port = reference(&file, [from, to], called, Some(22)).0;
                 prop_assert_eq!(policy.decide_exposed(caller, target, &service, &[22]).allowed, allowed && by_port);
-
-                let expected = allowed && (has_basic_form || called == "card");
-                prop_assert_eq!(old.decide(caller, target, &service).allowed, expected, "{}", called);
             }
         }
         for number in shadowed {
@@ -234,17 +200,6 @@ fn eleven_rules_over_lists_of_groups_stay_eleven_rules() {
     });
     let verdict = ledger.decide(from.party(), to.party(), &service("8010"));
     assert_eq!((verdict.allowed, verdict.reason.rule()), (true, Some(11)));
-}
-
-#[test]
-fn old_members_get_a_short_range_and_deny_everything_for_a_long_one() {
-    let anyone = &members()[4];
-    let allows = |entry: &str, called| {
-        let old = as_read_by_old(&denying(entry));
-        old.decide(anyone.party(), anyone.party(), &service(called)).allowed
-    };
-    assert_eq!(["8080", "8101"].map(|port| allows("8000-8100", port)), [false, true]);
-    assert_eq!(["8080", "22"].map(|port| allows("1024-65535", port)), [false, false]);
 }
 
 #[test]

@@ -1,19 +1,15 @@
-//! Rules that name tools, methods, paths or a rate, and what older members get in their place.
+//! Rules that name tools, methods, paths or a rate.
 //!
 //! A rule with a filter decides only the requests that it selects, so the rules after it still
 //! matter. A stream's verdict therefore carries every rule up to the first without a filter.
 
 use serde::{Deserialize, Deserializer};
 
-use super::{Action, Party, Policy, PolicyTest, Rule, services};
+use super::{Party, Policy, PolicyTest, Rule, services};
 use crate::Service;
 use crate::fleet::verdict::Step;
 use crate::fleet::{Reason, Verdict};
 use crate::permit::{CallLimits, Clause, ExampleRequest, Filter, plain_path};
-
-/// A requirement that no evidence meets, because no report has this measurement. Only the target
-/// checks requirements, so older targets refuse while older callers still call.
-const UNMEETABLE: &str = "tdx,upgrade_homing=00";
 
 impl Rule {
     /// Returns its tools, methods, paths and rate.
@@ -49,18 +45,6 @@ impl Rule {
             }
         }
     }
-
-    /// Returns a rule for the same calls that lets none of them through at an older target.
-    fn without_limits(&self, has_requirements: bool) -> Self {
-        // Of two verdicts that both require evidence, an older target applies only the first.
-        let action = has_requirements.then_some(Action::Deny);
-        Self {
-            action,
-            require: Some(UNMEETABLE.to_owned()),
-            comment: Some("this version of Homing cannot apply this rule; upgrade it".to_owned()),
-            ..Self::new(self.from.clone(), self.to.clone(), self.services.clone())
-        }
-    }
 }
 
 impl PolicyTest {
@@ -69,7 +53,6 @@ impl PolicyTest {
     /// # Errors
     /// Explains an invalid tool, method or path.
     pub fn request(&self) -> Result<Option<ExampleRequest>, String> {
-        // Older members would take any other path for a fault in the policy.
         if let Some(path) = self.path.as_deref().and_then(|path| path.split('?').next())
             && plain_path(path).is_none()
         {
@@ -79,10 +62,6 @@ impl PolicyTest {
         }
         ExampleRequest::new(self.tool.as_deref(), self.method.as_deref(), self.path.as_deref())
     }
-
-    fn names_request(&self) -> bool {
-        self.tool.is_some() || self.method.is_some() || self.path.is_some()
-    }
 }
 
 impl Policy {
@@ -90,39 +69,6 @@ impl Policy {
     #[must_use]
     pub fn has_limits(&self) -> bool {
         self.rules.iter().any(Rule::has_limits)
-    }
-
-    /// Returns whether it has a condition that only readers of the strict form know.
-    #[must_use]
-    pub fn needs_strict_form(&self) -> bool {
-        self.rules.iter().any(|rule| rule.limits().filter.has_exact_path())
-    }
-
-    /// Returns whether a rule or test has keys that members without limits would skip.
-    pub(super) fn names_requests(&self) -> bool {
-        self.has_limits() || self.tests.iter().any(PolicyTest::names_request)
-    }
-
-    /// Returns the policy for members that cannot apply limits. It allows nothing that a rule with
-    /// limits has a say in.
-    pub(super) fn without_limits(&self) -> Self {
-        let tun: Service = Service::TUN.parse().expect("a valid name");
-        let has_tun = self.rules.iter().any(|rule| !rule.denies() && rule.covers(&tun));
-        let has_requirements = self.rules.iter().any(|rule| rule.require.is_some());
-        let limited = self.rules.iter().filter(|rule| has_tun && rule.has_limits());
-        let closing_tun = limited.map(|rule| Rule {
-            services: vec![tun.clone()],
-            ..rule.without_limits(has_requirements)
-        });
-        let rules = self.rules.iter().map(|rule| {
-            if rule.has_limits() { rule.without_limits(has_requirements) } else { rule.clone() }
-        });
-        Self {
-            groups: self.groups.clone(),
-            rules: closing_tun.chain(rules).collect(),
-            tests: self.tests.iter().filter(|test| !test.names_request()).cloned().collect(),
-            ..Self::new(self.default)
-        }
     }
 
     /// Finds a rule that limits what `from` may do at some service of `to`, or denies it by name or

@@ -72,7 +72,7 @@ pub(super) fn is_sensitive(service: &Service) -> bool {
     name == Service::TUN || name == "console" || name.starts_with("console-")
 }
 
-pub(super) fn of_port(port: u16) -> Service {
+fn of_port(port: u16) -> Service {
     port.to_string().parse().expect("a number is a valid name")
 }
 

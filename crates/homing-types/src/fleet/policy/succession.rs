@@ -106,7 +106,7 @@ impl Ledger {
     /// Returns whether signing `policy` would change nothing for any member.
     #[must_use]
     pub fn has_settled_on(&self, policy: &Policy) -> bool {
-        self.policy().is_some_and(|(_, current)| current == policy && !current.has_bare_ranges)
+        self.policy().is_some_and(|(_, current)| current == policy)
             && self.overridden_policies().next().is_none()
     }
 }

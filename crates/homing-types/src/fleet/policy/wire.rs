@@ -4,26 +4,21 @@
 //! map { 1 default | 2 basic rules | 3 full form? (bytes) | 4 lineage? | 5 with limits? (bytes)
 //!     | 6 strict form? (bytes) }
 //! ```
-//! A member that cannot parse a notice keeps its previous policy, which may allow more. So every
-//! version can read keys 1 and 2, and they either mean the same as the full form or deny everything.
-//! Versions that skip key 5 would skip a rule's limits too, so limits appear in no earlier key.
+//! A policy is signed in one form: keys 1 and 2 if basic rules can express it, and otherwise key 6.
+//! A reader of key 6 denies by a rule that it does not fully understand, so a new condition needs no
+//! new form.
 //!
-//! Key 6 replaces key 5 for any later condition. Its readers deny by a rule that they do not fully
-//! understand, so no further form will be needed.
+//! Releases up to 0.5.0 also wrote keys 3 and 5, and put a weaker stand-in for the policy in the keys
+//! before them. Ledgers still hold such notices, so a reader takes the highest key that is present.
 
 use minicbor::bytes::ByteVec;
 use minicbor::{Decode, Decoder, Encode, Encoder, decode, encode};
 
 use super::succession::Lineage;
 use super::{Action, Policy, PolicyTest, Rule, Selector, services};
-use crate::fleet::limits::{POLICY_BYTES_MAX, RULES_MAX};
-use crate::limits::{CBOR_ITEMS_MAX, SERVICES_MAX};
-use crate::{Name, Service, cbor};
-
-/// The most CBOR items in a basic rule, apart from its services.
-const RULE_ITEMS_MAX: usize = 19;
-/// The CBOR items left for the rest of the notice.
-const SPARE_ITEMS: usize = 128;
+use crate::fleet::limits::{NOTICE_BYTES_MAX, POLICY_BYTES_MAX, RULES_MAX};
+use crate::limits::SERVICES_MAX;
+use crate::{Name, cbor};
 
 #[derive(Encode, Decode)]
 #[cbor(map)]
@@ -32,15 +27,16 @@ struct Signed {
     default: Action,
     #[n(2)]
     rules: Vec<Rule>,
-    /// Bytes, so that its depth and its items do not count against the limits of the notice.
+    /// The full form of a stored policy. It is never written.
     #[n(3)]
     full: Option<ByteVec>,
     #[n(4)]
     lineage: Option<Lineage>,
-    /// The full form of a policy that names requests. The other keys then allow less than it does.
+    /// The same for a stored policy that names requests.
     #[n(5)]
     limited: Option<ByteVec>,
-    /// The same with each rule as bytes, so that a reader can tell whether it has skipped anything.
+    /// The full form with each rule as bytes, so that a reader can tell whether it has skipped
+    /// anything. Its depth and its items do not count against the limits of the notice.
     #[n(6)]
     strict: Option<ByteVec>,
 }
@@ -59,64 +55,36 @@ struct Full<R> {
 }
 
 impl Policy {
-    /// Returns whether older members can apply the policy. If not, they deny everything.
-    #[must_use]
-    pub fn has_basic_form(&self) -> bool {
-        self.signed().rules != [deny_all()]
-    }
-
-    /// Returns whether members that read the full form but no limits can apply the other rules. If
-    /// not, they deny everything.
-    #[must_use]
-    pub fn has_form_without_limits(&self) -> bool {
-        !self.names_requests() || self.fitting_without_limits(self.full_form().len()).is_some()
-    }
-
-    fn fitting_without_limits(&self, used_bytes: usize) -> Option<Self> {
-        Some(self.without_limits()).filter(|plain| {
-            plain.check_limits().is_ok()
-                && plain.fits_a_notice()
-                && plain.full_form().len() + used_bytes <= POLICY_BYTES_MAX
-        })
-    }
-
     fn signed(&self) -> Signed {
-        let limited = self.names_requests().then(|| self.full_form());
-        let used = limited.as_ref().map_or(0, Vec::len);
-        let plain = if limited.is_some() {
-            self.fitting_without_limits(used).unwrap_or_else(closed)
+        let empty = Signed {
+            default: Action::Deny,
+            rules: Vec::new(),
+            full: None,
+            lineage: self.lineage.clone(),
+            limited: None,
+            strict: None,
+        };
+        if self.is_basic() {
+            Signed { default: self.default, rules: self.rules.clone(), ..empty }
         } else {
-            self.clone()
-        };
-        let full = (!plain.is_basic()).then(|| plain.full_form());
-        let (default, rules) = match full.as_ref().map(|full| plain.expansion(full.len() + used)) {
-            None => (plain.default, plain.rules),
-            Some(Some(rules)) => (plain.default, rules),
-            Some(None) => (Action::Deny, vec![deny_all()]),
-        };
-        let (full, limited) = (full.map(ByteVec::from), limited.map(ByteVec::from));
-        let (limited, strict) =
-            if self.needs_strict_form() { (None, limited) } else { (limited, None) };
-        Signed { default, rules, full, lineage: self.lineage.clone(), limited, strict }
+            Signed { strict: Some(self.strict_form().into()), ..empty }
+        }
     }
 
     pub(super) fn fits_a_notice(&self) -> bool {
-        self.full_form().len() <= POLICY_BYTES_MAX
+        self.strict_form().len() <= POLICY_BYTES_MAX
             && cbor::decode::<Full<Rule>>(&self.form_with(Rule::clone), POLICY_BYTES_MAX).is_ok()
     }
 
     fn is_basic(&self) -> bool {
-        let has_range = |rule: &Rule| rule.services.iter().any(|s| services::range(s).is_some());
         self.groups.is_empty()
             && self.tests.is_empty()
-            && self.rules.iter().all(|rule| has_basic_shape(rule) && !has_range(rule))
+            && !self.has_limits()
+            && self.rules.iter().all(has_basic_shape)
     }
 
-    fn full_form(&self) -> Vec<u8> {
-        if self.needs_strict_form() {
-            return self.form_with(|rule| ByteVec::from(cbor::encode(rule)));
-        }
-        self.form_with(Rule::clone)
+    fn strict_form(&self) -> Vec<u8> {
+        self.form_with(|rule| ByteVec::from(cbor::encode(rule)))
     }
 
     fn form_with<R: Encode<()>>(&self, write: fn(&Rule) -> R) -> Vec<u8> {
@@ -129,56 +97,21 @@ impl Policy {
     }
 
     fn from_form<R: for<'b> Decode<'b, ()>>(bytes: &[u8], read: fn(&R) -> Rule) -> Option<Self> {
+        // A stored policy of the largest size grows by a few bytes a rule when it is signed again.
         let Full { default, rules, groups, tests } =
-            cbor::decode::<Full<R>>(bytes, POLICY_BYTES_MAX).ok()?;
+            cbor::decode::<Full<R>>(bytes, NOTICE_BYTES_MAX).ok()?;
         let rules = rules.iter().map(read).collect();
         let groups = groups.into_iter().collect();
         Some(Self { groups, rules, tests, ..Self::new(default) })
             .filter(|policy| policy.check_limits().is_ok())
     }
-
-    /// Returns basic rules with the same meaning, if they exist and fit beside the full form.
-    fn expansion(&self, full_bytes: usize) -> Option<Vec<Rule>> {
-        let side = |set| self.expand(set).map(basic_selector).collect::<Option<Vec<_>>>();
-        let mut rules = Vec::new();
-        for rule in &self.rules {
-            let (callers, targets) = (side(&rule.from)?, side(&rule.to)?);
-            let listed = rule.services.iter().flat_map(|entry| {
-                let ports = services::range(entry).into_iter().flatten().map(services::of_port);
-                [entry.clone()].into_iter().chain(ports)
-            });
-            let listed: Vec<Service> = listed.take(RULES_MAX * SERVICES_MAX + 1).collect();
-            let count = callers.len() * targets.len() * listed.len().div_ceil(SERVICES_MAX);
-            if rules.len() + count > RULES_MAX {
-                return None;
-            }
-            for (from, to) in callers.iter().flat_map(|a| targets.iter().map(move |b| (a, b))) {
-                rules.extend(listed.chunks(SERVICES_MAX).map(|chunk| Rule {
-                    action: rule.action,
-                    require: rule.require.clone(),
-                    ..Rule::new(from.clone(), to.clone(), chunk.to_vec())
-                }));
-            }
-        }
-        let items: usize = rules.iter().map(|rule| RULE_ITEMS_MAX + rule.services.len()).sum();
-        let bytes = cbor::encode(&rules).len() + full_bytes;
-        (items + SPARE_ITEMS <= CBOR_ITEMS_MAX && bytes <= POLICY_BYTES_MAX).then_some(rules)
-    }
 }
 
 fn has_basic_shape(rule: &Rule) -> bool {
-    let is_basic = |selector: &Selector| basic_selector(selector).as_ref() == Some(selector);
+    let is_basic = |selector: &Selector| {
+        matches!(selector, Selector::Any | Selector::Tag(_) | Selector::Name(_) | Selector::Node(_))
+    };
     is_basic(&rule.from) && is_basic(&rule.to) && rule.services.len() <= SERVICES_MAX
-}
-
-fn basic_selector(item: &Selector) -> Option<Selector> {
-    match item {
-        Selector::Any | Selector::Tag(_) | Selector::Name(_) | Selector::Node(_) => {
-            Some(item.clone())
-        }
-        Selector::Qualified(name, _) => name.as_str().parse().ok().map(Selector::Name),
-        _ => None,
-    }
 }
 
 /// Reads a rule of the strict form. One with an unknown condition denies all that it could concern.
@@ -220,7 +153,6 @@ impl<'b, C> Decode<'b, C> for Policy {
             return Err(decode::Error::message("the basic rules exceed their limits"));
         }
         let basic = Self { rules, ..Self::new(default) };
-        let has_bare_ranges = full.is_none() && !basic.is_basic();
         let mut forms = limited.into_iter().chain(full);
         let policy = match strict {
             Some(bytes) => {
@@ -230,7 +162,7 @@ impl<'b, C> Decode<'b, C> for Policy {
                 .find_map(|bytes| Self::from_form::<Rule>(&bytes, Rule::clone))
                 .unwrap_or(basic),
         };
-        Ok(Self { lineage, has_bare_ranges, ..policy })
+        Ok(Self { lineage, ..policy })
     }
 }
 
@@ -243,14 +175,24 @@ mod tests {
         Rule { paths: Some(vec![path.to_owned()]), ..rule }
     }
 
+    fn read(signed: &Signed) -> Policy {
+        cbor::decode(&cbor::encode(signed), POLICY_BYTES_MAX).unwrap()
+    }
+
     #[test]
-    fn an_exact_path_is_hidden_from_members_that_would_take_it_for_a_prefix() {
+    fn a_policy_with_limits_is_signed_without_a_stand_in() {
         let policy = Policy { rules: vec![rule("=/a")], ..Policy::new(Action::Allow) };
-        let read =
-            |it: &Signed| cbor::decode::<Policy>(&cbor::encode(it), POLICY_BYTES_MAX).unwrap();
         assert_eq!(read(&policy.signed()), policy);
-        assert_eq!(read(&Signed { strict: None, ..policy.signed() }), policy.without_limits());
+        assert_eq!(read(&Signed { strict: None, ..policy.signed() }), Policy::new(Action::Deny));
         assert_eq!(read(&Signed { strict: Some(vec![0].into()), ..policy.signed() }), closed());
+    }
+
+    #[test]
+    fn a_stored_full_form_overrides_its_stand_in() {
+        let rule = Rule::new(Selector::Any, Selector::Any, vec!["1024-65535".parse().unwrap()]);
+        let policy = Policy { rules: vec![rule], ..Policy::new(Action::Deny) };
+        let full = Some(policy.form_with(Rule::clone).into());
+        assert_eq!(read(&Signed { full, ..closed().signed() }), policy);
     }
 
     #[test]
