@@ -153,7 +153,7 @@ impl<'a> Admin<'a> {
         self.keyring.add(&key, &ledger)?;
         keyring::write(&self.keyring.file(name, POLICY), text)?;
         let token = join.then(|| self.invite_creator(&mut ledger)).transpose()?;
-        self.keyring.edit(&mut ledger, |signer| signer.trust_relays(confirmers, &[]))?;
+        self.keyring.edit(&mut ledger, |signer| signer.trust_relays(confirmers))?;
         self.send(&ledger, &[], false).await?;
         // If this machine's clock is behind, a relay can take the new fleet for an old one.
         self.end_doubts(&ledger).await;

@@ -87,7 +87,6 @@ impl Admin<'_> {
         }
         let Assignment { confirmation, reassignment, .. } =
             self.keyring.edit(&mut ledger, |signer| {
-                signer.announce_tags(tags.as_deref().unwrap_or_default())?;
                 let (now, membership) = (clock::wall(), &entry.membership);
                 signer.ledger.assign(
                     now,

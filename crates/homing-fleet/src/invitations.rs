@@ -124,7 +124,6 @@ impl Admin<'_> {
             if !added_relays.is_empty() {
                 signer.sign(|ledger| ledger.relay_change(&added_relays, &displaced))?;
             }
-            signer.announce_tags(&invitation.tags)?;
             signer.invite(invitation)
         })?;
         let invalid = |error| problem::of_signing(ledger.name(), &error);

@@ -11,7 +11,6 @@ use homing_types::fleet::{Body, FleetError, Ledger, Token, confirmer_name, short
 use homing_types::{Name, PublicKey, RelayRef};
 
 use crate::admin::{Admin, is_prefix};
-use crate::announcements;
 use crate::desk::client;
 use crate::losses::is_dismissed;
 use crate::relays::is_named;
@@ -51,10 +50,10 @@ impl Admin<'_> {
         let is_new = keys.iter().any(|(key, _)| !ledger.is_trusted_relay(key));
         let mut predecessors = Vec::new();
         for (relay, (key, _)) in relays.iter().zip(&keys) {
-            predecessors.extend(self.predecessors(&ledger, relay, key).await);
+            predecessors.extend(earlier_keys(&ledger, relay, key));
         }
         let changed = is_new || !predecessors.is_empty() || ledger.relays() != listed;
-        self.keyring.edit(&mut ledger, |signer| signer.trust_relays(keys, &[]))?;
+        self.keyring.edit(&mut ledger, |signer| signer.trust_relays(keys))?;
         let mut change = self.publish(&ledger).await?;
         if !predecessors.is_empty() {
             change = self.carry_out(&self.plan_end(ledger, &predecessors, false).await?).await?;
@@ -67,30 +66,6 @@ impl Admin<'_> {
             }));
         }
         Ok((FleetChange { changed, ..change }, relays))
-    }
-
-    /// Lists the other keys that the fleet trusts at a relay's address, if they can be retired.
-    async fn predecessors(
-        &self,
-        ledger: &Ledger,
-        relay: &RelayRef,
-        current: &PublicKey,
-    ) -> Vec<PublicKey> {
-        let name = confirmer_name(relay);
-        let mut keys: Vec<_> =
-            ledger.trusted_relays().filter(|it| *it.1 == name).map(|it| *it.0).collect();
-        // Long host names can give two relays one name, and the key may then be the other's.
-        let is_shared = ledger.relays().iter().any(|it| it != relay && confirmer_name(it) == name);
-        keys.retain(|key| key != current && !is_shared);
-        // A relay without announcements would take a retirement for a theft.
-        if !keys.is_empty() && announcements::fetch(relay, ledger.id()).await.is_none() {
-            self.delivery.lock().notes.push(format!(
-                "the earlier key of relay {} is still trusted; upgrade the relay, then repeat this",
-                relay.authority()
-            ));
-            keys.clear();
-        }
-        keys
     }
 
     /// Works out the revocation of a relay's keys, or returns `None` if the request names no relay.
@@ -194,6 +169,17 @@ impl Admin<'_> {
     }
 }
 
+/// Lists the other keys that the fleet trusts at a relay's address.
+fn earlier_keys(ledger: &Ledger, relay: &RelayRef, current: &PublicKey) -> Vec<PublicKey> {
+    let name = confirmer_name(relay);
+    let mut keys: Vec<_> =
+        ledger.trusted_relays().filter(|it| *it.1 == name).map(|it| *it.0).collect();
+    // Long host names can give two relays one name, and the key may then be the other's.
+    let is_shared = ledger.relays().iter().any(|it| it != relay && confirmer_name(it) == name);
+    keys.retain(|key| key != current && !is_shared);
+    keys
+}
+
 /// Returns whether a URL names a listed relay with a pin that the fleet has never listed. A script
 /// may pass an old one, or none.
 fn has_new_pin(ledger: &Ledger, given: &RelayRef) -> bool {
@@ -213,24 +199,10 @@ fn relay_keys(ledger: &Ledger) -> BTreeMap<PublicKey, Name> {
 }
 
 impl Signer<'_> {
-    /// Trusts these keys of relays with the tags in use and `more`.
-    pub(crate) fn trust_relays(
-        &mut self,
-        keys: Vec<(PublicKey, Name)>,
-        more: &[Name],
-    ) -> Result<(), FleetError> {
-        let trust = |(key, name)| self.ledger.relay_trust(key, name, more);
+    /// Trusts these keys of relays.
+    pub(crate) fn trust_relays(&mut self, keys: Vec<(PublicKey, Name)>) -> Result<(), FleetError> {
+        let trust = |(key, name)| self.ledger.relay_trust(key, name);
         let bodies = keys.into_iter().filter_map(trust).collect();
         self.sign_all(bodies)
-    }
-
-    /// Lists new tags for the trusted relays, because members of version 0.2 go by that list. Only the
-    /// fleet key can, and later versions do not need it.
-    pub(crate) fn announce_tags(&mut self, tags: &[Name]) -> Result<(), FleetError> {
-        if self.key.public() != self.ledger.root() {
-            return Ok(());
-        }
-        let keys = self.ledger.trusted_relays().map(|(key, name)| (*key, name.clone())).collect();
-        self.trust_relays(keys, tags)
     }
 }

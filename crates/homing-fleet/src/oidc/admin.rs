@@ -114,7 +114,6 @@ impl Admin<'_> {
             if !unlisted.is_empty() {
                 signer.sign(|ledger| ledger.relay_change(&unlisted, &[]))?;
             }
-            signer.announce_tags(&invitation.tags)?;
             signer.make_room();
             let known = same_rule(signer.ledger, &signer.key.public(), &invitation, &issuer);
             let Some(known) = known else {

@@ -16,9 +16,6 @@ use super::{Body, Invitation, Ledger, Notice};
 use crate::limits::RELAYS_MAX;
 use crate::{IdentityKey, RelayRef, Ticket, cbor};
 
-/// The length up to which a token is easy to paste.
-const SHORT_CHARS: usize = 600;
-
 /// An invitation with its secret key and the ways to reach the fleet.
 #[derive(Clone, Debug)]
 pub struct Token {
@@ -197,12 +194,8 @@ impl fmt::Display for Token {
             more_relays: None,
             hosts: (!hosts.is_empty()).then_some(hosts),
         };
-        let plain = encoded.text();
         encoded.pack_relays();
-        let packed = encoded.text();
-        // Older versions see only the first relay of a packed token, so it has to be worth that.
-        let is_worth_it = plain.len() > SHORT_CHARS && packed.len() <= SHORT_CHARS;
-        f.write_str(if is_worth_it { &packed } else { &plain })
+        f.write_str(&encoded.text())
     }
 }
 
@@ -212,7 +205,9 @@ impl Encoded {
     }
 
     fn pack_relays(&mut self) {
-        if let [first, others @ ..] = &self.relays[..] {
+        if let [first, others @ ..] = &self.relays[..]
+            && !others.is_empty()
+        {
             self.more_relays = Some(others.iter().map(|it| SimilarRelay::new(first, it)).collect());
             self.relays.truncate(1);
         }

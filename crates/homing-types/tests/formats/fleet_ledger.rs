@@ -237,7 +237,7 @@ fn add_inviter(ledger: &mut Ledger) -> Notice {
 fn what_a_retired_relay_confirmed_stands_until_its_key_is_declared_stolen() {
     let mut ledger = ledger();
     let relay = key(77);
-    let trust = ledger.relay_trust(relay.public(), "relay".parse().unwrap(), &[]).unwrap();
+    let trust = ledger.relay_trust(relay.public(), "relay".parse().unwrap()).unwrap();
     ledger.sign(NOW, &key(ROOT), trust).unwrap();
     let invitation = Body::Invitation(Invitation::new(key(SECRET).public(), day(30)));
     let invitation = ledger.sign(NOW, &key(ROOT), invitation).unwrap();

@@ -1,7 +1,6 @@
 //! Relays that look after a fleet: they confirm members of every tag, and keep audit logs.
 //!
-//! Such a relay is a confirm-only delegate whose tags include [`EVERY_TAG`]. Version 0.2 takes that
-//! for one more tag, so the notice also lists the tags that are in use.
+//! Such a relay is a confirm-only delegate whose tags include [`EVERY_TAG`].
 
 use std::collections::BTreeSet;
 
@@ -49,20 +48,18 @@ impl Ledger {
         *self.retired.get(key)?
     }
 
-    /// Prepares the notice that trusts a relay's key, or that adds the tags in use and `more` to
-    /// its list. Returns `None` if it would change nothing.
+    /// Prepares the notice that trusts a relay's key, or returns `None` if it is trusted already.
     #[must_use]
-    pub fn relay_trust(&self, key: PublicKey, name: Name, more: &[Name]) -> Option<Body> {
-        let listed = self.confirmer_tags(&key).unwrap_or_default();
-        let every: Name = EVERY_TAG.parse().expect("a valid name");
-        let used = self.invitations().flat_map(|(_, invitation)| &invitation.tags);
-        let mut tags = BTreeSet::new();
-        for tag in [&every].into_iter().chain(listed).chain(more).chain(used) {
-            if tags.len() < CONFIRMER_TAGS_MAX {
-                tags.insert(tag.clone());
-            }
+    pub fn relay_trust(&self, key: PublicKey, name: Name) -> Option<Body> {
+        if self.is_trusted_relay(&key) {
+            return None;
         }
-        let is_new = tags.iter().any(|tag| !listed.contains(tag));
-        is_new.then(|| Body::Confirmer { key, name, tags: tags.into_iter().collect() })
+
+        // Of several lists for one key the longest applies, so this one extends any earlier list.
+        let listed = self.confirmer_tags(&key).unwrap_or_default();
+        let mut tags: BTreeSet<Name> =
+            listed.iter().take(CONFIRMER_TAGS_MAX - 1).cloned().collect();
+        tags.insert(EVERY_TAG.parse().expect("a valid name"));
+        Some(Body::Confirmer { key, name, tags: tags.into_iter().collect() })
     }
 }

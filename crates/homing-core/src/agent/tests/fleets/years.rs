@@ -85,7 +85,7 @@ fn confirmed_members_outlast_their_token_which_then_admits_nobody() {
 fn a_trusted_relay_confirms_each_member_as_it_links() {
     let mut fleet = Fleet::empty(relayed);
     let key = fleet.world.agent(9).fleet_state().confirmers().next().unwrap();
-    fleet.publish(fleet.ledger.relay_trust(key, "relay".parse().unwrap(), &[]).unwrap());
+    fleet.publish(fleet.ledger.relay_trust(key, "relay".parse().unwrap()).unwrap());
     let token = fleet.invite_to_stay("later-tag");
     fleet.world.kill(ADMIN);
     for n in 1..=3 {
