@@ -141,39 +141,6 @@ pub struct KeyConfirmation {
     pub fleets: Vec<WithheldMembership>,
 }
 
-/// The response to `GET /v1/key/support`.
-#[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
-#[cfg_attr(test, derive(schemars::JsonSchema))]
-pub struct KeySupport {
-    /// The schema tag, `homing.key_support/v1`.
-    pub schema: Schema<KeySupport>,
-    /// The peers, relays and fleet members that are not known to accept a working key.
-    pub nodes: Vec<OutdatedNode>,
-}
-
-/// A node that cannot reach an agent with a working key, or whose version is unknown.
-#[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
-#[cfg_attr(test, derive(schemars::JsonSchema))]
-pub struct OutdatedNode {
-    /// Its name, or the best description that is known.
-    pub label: String,
-    /// `peer`, `relay`, `member`, or `fleet` for members that could not be listed.
-    pub role: String,
-    /// Its node ID, if that is known.
-    #[cfg_attr(test, schemars(with = "Option<String>"))]
-    pub node_id: Option<NodeId>,
-    /// Whether it is known to be too old. Otherwise its version is unknown.
-    pub too_old: bool,
-}
-
-impl OutdatedNode {
-    /// Describes a node whose version is unknown.
-    #[must_use]
-    pub fn unknown(role: &str, label: impl Into<String>, node_id: Option<NodeId>) -> Self {
-        Self { label: label.into(), role: role.into(), node_id, too_old: false }
-    }
-}
-
 /// The request body of `POST /v1/key/retire`.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 #[cfg_attr(test, derive(schemars::JsonSchema))]
@@ -207,6 +174,5 @@ impl Retirement {
 described! {
     KeyConfirmation => "homing.key_confirmation/v1",
     KeyStatus => "homing.key_status/v1",
-    KeySupport => "homing.key_support/v1",
     Retirement => "homing.retirement/v1",
 }

@@ -1,28 +1,21 @@
-//! `key confirm`, and what `key protect` and `key retire` need from a daemon.
-
-use std::collections::{BTreeMap, BTreeSet};
+//! `key confirm`, and what `key retire` needs from a daemon.
 
 use data_encoding::BASE64;
 use homing_api::keys::{
-    ConfirmKey, KeyConfirmation, KeyStatus, KeySupport, OutdatedNode, Retirement,
-    UnconfirmedStatement, WithheldMembership,
+    ConfirmKey, KeyConfirmation, KeyStatus, Retirement, UnconfirmedStatement, WithheldMembership,
 };
 use homing_api::peers::PeerSummary;
 use homing_api::{ApiError, Code, HOMING};
 use homing_control::agent::expect_answer;
-use homing_control::events::summary_of;
 use homing_control::key_watch;
-use homing_core::io::{FleetCommand, RosterEntry, TrustState};
+use homing_core::io::FleetCommand;
 use homing_core::{Agent, Answer, Command};
-use homing_fleet::roster;
+use homing_types::UnverifiedRecord;
 use homing_types::fleet::FleetId;
-use homing_types::{NodeId, UnverifiedRecord};
 
 use super::trust::statement_facts;
 use crate::node::Node;
 
-/// The part of a software string that stands for key certificates.
-const KEYS_MARK: &str = "+keys";
 /// The length of an ID as lists show it.
 const PREFIX_DIGITS_MIN: usize = 10;
 
@@ -92,62 +85,6 @@ impl Node {
         withheld.retain(|membership| means_fleet(&name, &membership.into()));
         let Some(first) = withheld.first() else { return Ok(None) };
         expect_one(&name, withheld.len()).map(|()| Some(first.fleet()))
-    }
-
-    /// Lists the peers, relays and fellow members that are not known to accept a working key.
-    ///
-    /// # Errors
-    /// Fails only if the node has stopped.
-    pub async fn key_support(&self) -> Result<KeySupport, ApiError> {
-        let mut readers: BTreeMap<NodeId, bool> = self.query(Agent::key).await?.readers;
-        let (mut nodes, mut has_neighbour) = (Vec::new(), false);
-        for fleet in self.fleet_monitor().refresh().await? {
-            let (entries, is_complete) = roster::all(&self.shared.agent, fleet.ledger.id()).await?;
-            let fleet = fleet.ledger.name();
-            nodes.extend(
-                (!is_complete).then(|| OutdatedNode::unknown("fleet", fleet.as_str(), None)),
-            );
-            for RosterEntry { membership, presence, .. } in entries {
-                let id = membership.node_id();
-                if let Some(software) = presence.software {
-                    readers.entry(id).or_insert(software.contains(KEYS_MARK));
-                }
-                let name = membership.name.as_ref().map(|name| format!("{name}.{fleet}"));
-                nodes.push(OutdatedNode::unknown(
-                    "member",
-                    name.unwrap_or_else(|| id.fmt_short()),
-                    Some(id),
-                ));
-            }
-        }
-        for view in self.views().await? {
-            use TrustState::{Mutual, Requested};
-            let is_client = self.shared.relay.is_some() && !view.links.is_empty();
-            if view.neighbour || is_client || matches!(view.trust.state, Mutual | Requested) {
-                let role = if view.neighbour { "relay" } else { "peer" };
-                nodes.push(OutdatedNode::unknown(
-                    role,
-                    summary_of(&view).label(),
-                    Some(view.node_id),
-                ));
-            }
-            if view.record.is_some_and(|record| record.certificate().is_some()) {
-                readers.insert(view.node_id, true);
-            }
-            has_neighbour |= view.neighbour;
-        }
-        let has_answer = has_neighbour || self.shared.relay.is_some();
-        let silent = self.relay_links().into_iter().filter(|link| !link.connected || !has_answer);
-        nodes.extend(silent.map(|link| OutdatedNode::unknown("relay", link.label, None)));
-        let (mut support, mut seen) = (KeySupport::default(), BTreeSet::from([self.node_id()]));
-        for mut node in nodes {
-            let reads = node.node_id.and_then(|id| readers.get(&id).copied());
-            if reads != Some(true) && node.node_id.is_none_or(|id| seen.insert(id)) {
-                node.too_old = reads.is_some();
-                support.nodes.push(node);
-            }
-        }
-        Ok(support)
     }
 
     /// Sends a retirement, given in base64, to every connected node that can read it.

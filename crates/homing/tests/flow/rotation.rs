@@ -174,21 +174,6 @@ fn a_retirement_is_signed_offline_and_published_by_any_agent() {
 }
 
 #[test]
-fn protect_lists_those_whose_version_it_cannot_know() {
-    let (_relay, url) = relay();
-    let (mut a, vault) = (agent("a", &url), Vault::new());
-    establish_trust(&agent("away", &url), &a, "a");
-    a.kill();
-    let why = text(&a.failure(&vault.protect(&[]))["why"]);
-    assert!(why.starts_with("peer away: version unknown\nrelay 127.0.0.1"), "{why}");
-    a.start(&flags("a", &url, &[]));
-    until("the relay has answered", || {
-        a.failure(&vault.protect(&[]))["why"] == "peer away: version unknown"
-    });
-    assert_eq!(a.json(&vault.protect(&["--force"]))["outdated"][0]["too_old"], false);
-}
-
-#[test]
 fn a_program_that_serves_peers_gets_no_secret_of_a_root() {
     let (_relay, url) = relay();
     let (mut a, friend) = (Home::new(), agent("friend", &url));

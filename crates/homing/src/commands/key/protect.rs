@@ -6,22 +6,19 @@
 //! Only the last step removes the root, and it is atomic. A second run reads back the backup that
 //! it finds.
 
-use std::collections::BTreeSet;
 use std::os::unix::fs::MetadataExt;
 use std::path::{Path, PathBuf};
 
 use clap::Args;
 use homing_api::hint::shell_path;
-use homing_api::keys::OutdatedNode;
 use homing_api::{ApiError, Code, HOMING};
-use homing_core::fleets::stored_memberships;
-use homing_types::{IdentityKey, NodeId, RootKey, identity};
+use homing_types::{IdentityKey, RootKey, identity};
 use serde::Serialize;
 use zeroize::Zeroizing;
 
 use super::encryption::{self, Unlock, UnlockArgs};
 use super::{KeyFacts, files, history, root, words};
-use crate::commands::{Outcome, config};
+use crate::commands::Outcome;
 use crate::output;
 use crate::session::Session;
 
@@ -38,9 +35,6 @@ pub(crate) struct ProtectArgs {
     recipient: Vec<String>,
     #[command(flatten)]
     unlock: UnlockArgs,
-    /// Go on although some peers, relays or members may be too old to follow
-    #[arg(long)]
-    force: bool,
 }
 
 #[derive(Serialize)]
@@ -48,7 +42,6 @@ struct Protection {
     #[serde(flatten)]
     key: KeyFacts,
     backup: Option<String>,
-    outdated: Vec<OutdatedNode>,
     restart_needed: bool,
 }
 
@@ -59,12 +52,10 @@ pub(super) async fn run(session: &Session, args: &ProtectArgs) -> Outcome {
         .file
         .as_ref()
         .map(|file| if file.is_dir() { file.join("root.age") } else { file.clone() });
-    let (key, outdated) = match RootKey::of(&old) {
+    let key = match RootKey::of(&old) {
         Some(root) => {
             expect_replaceable(&path)?;
             let predecessor = history::predecessor(&session.home, old.node_id(), [])?;
-            let outdated = outdated(session, old.node_id()).await?;
-            report_outdated(&outdated, args.force)?;
             match &backup {
                 Some(backup) => back_up(session, args, backup, &old)?,
                 None => words::back_up(&root)?,
@@ -79,21 +70,20 @@ pub(super) async fn run(session: &Session, args: &ProtectArgs) -> Outcome {
             }
             let key = history::issue(&session.home, &root, predecessor)?;
             files::replace_key(&path, &key)?;
-            (key, outdated)
+            key
         }
         None => {
             match &backup {
                 Some(backup) => expect_earlier(args, backup, &old)?,
                 None => words::test(old.node_id())?,
             }
-            (old.clone(), Vec::new())
+            old.clone()
         }
     };
     let changed = old.certificate().is_none();
     let done = Protection {
         key: KeyFacts::of(&key, &path, Some(changed)),
         backup: backup.map(|backup| backup.display().to_string()),
-        outdated,
         restart_needed: super::needs_restart(session, &key, &path).await,
     };
     session.finish(&done, || vec![key.node_id().to_string()], || text(session, &done, changed))
@@ -136,56 +126,6 @@ fn expect_replaceable(path: &Path) -> Result<(), ApiError> {
         output::inform("warning: the key file has another hard link, which keeps the root");
     }
     Ok(())
-}
-
-/// Asks the daemon who cannot follow. Without it, everyone whom the home knows is in doubt.
-async fn outdated(session: &Session, id: NodeId) -> Result<Vec<OutdatedNode>, ApiError> {
-    if let Some(client) = super::daemon_of(session, id).await
-        && let Ok(support) = client.key_support().await
-    {
-        return Ok(support.nodes);
-    }
-    let mut nodes = Vec::new();
-    let stored = super::stored(session, id).unwrap_or_else(|| {
-        let is_unread = super::home_owner(session) == Some(id);
-        nodes.extend(is_unread.then(|| OutdatedNode::unknown("peer", "list", None)));
-        homing_core::io::Stored::default()
-    });
-    let consents = stored.statements.iter().filter(|it| it.to != id && it.consents(super::now()));
-    for peer in consents.map(|statement| statement.to) {
-        let name =
-            stored.records.iter().find(|it| it.node_id() == peer).and_then(|it| it.name.as_ref());
-        nodes.push(OutdatedNode::unknown(
-            "peer",
-            name.map_or_else(|| peer.fmt_short(), ToString::to_string),
-            Some(peer),
-        ));
-    }
-    for membership in stored_memberships(&stored.fleets) {
-        nodes.push(OutdatedNode::unknown("fleet", membership.fleet_name().as_str(), None));
-    }
-    let configured = config::resolved(session, &Vec::new())?.relays;
-    let used = stored.own_record.iter().flat_map(|record| &record.relays);
-    let relays: BTreeSet<_> =
-        configured.iter().chain(used).map(|relay| relay.authority()).collect();
-    nodes.extend(relays.into_iter().map(|relay| OutdatedNode::unknown("relay", relay, None)));
-    Ok(nodes)
-}
-
-fn report_outdated(nodes: &[OutdatedNode], is_forced: bool) -> Result<(), ApiError> {
-    let line = |node: &OutdatedNode| {
-        let state = if node.too_old { "too old" } else { "version unknown" };
-        format!("{} {}: {state}", node.role, node.label)
-    };
-    if nodes.is_empty() || is_forced {
-        for node in nodes {
-            output::inform(&format!("warning: {}", line(node)));
-        }
-        return Ok(());
-    }
-    Err(ApiError::new(Code::VersionIncompatible, "some nodes may be unable to reach a protected agent")
-        .why(nodes.iter().map(line).collect::<Vec<_>>().join("\n"))
-        .hint("upgrade them, relays first, and retry while they and this agent are running; or add --force"))
 }
 
 /// Succeeds only once `backup` is durable and has been seen to hold the root.
