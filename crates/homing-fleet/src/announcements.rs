@@ -66,7 +66,7 @@ pub(crate) async fn successor(
 }
 
 /// Returns the notices at a relay's address, whose signers have yet to be checked.
-pub(crate) async fn fetch(relay: &RelayRef, fleet: FleetId) -> Option<Vec<Notice>> {
+async fn fetch(relay: &RelayRef, fleet: FleetId) -> Option<Vec<Notice>> {
     #[cfg(test)]
     if crate::tests::world::signer_time().is_some() {
         return Some(Vec::new());
