@@ -154,7 +154,8 @@ async fn shake_hands(
     }
     let mut options = ConnectOptions::new();
     if alpn == ALPN_SHARED {
-        // An older version takes only the link.
+        // Every endpoint takes a plain link. So a peer that cannot share the connection still gets
+        // as far as the hello, which tells both sides if their versions differ.
         options = options.with_additional_alpns(vec![ALPN_MESH.to_vec()]);
     }
     if alpn != ALPN_MESH {

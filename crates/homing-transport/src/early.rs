@@ -140,7 +140,7 @@ mod tests {
         let mut window = EarlyWindow::after_handshake(at(0), RTT);
         assert!(window.on_header(at(1), || RTT));
         window.on_answer(at(1), Duration::ZERO);
-        assert!(!window.on_header(at(300), || RTT), "an older host promises nothing");
+        assert!(!window.on_header(at(300), || RTT), "the host has promised nothing");
         window.on_answer(at(300), Duration::MAX);
         assert!(window.on_header(at(1_000), || RTT) && window.on_header(at(1_250), || RTT));
         assert!(!window.on_header(at(1_251), || RTT), "overdue");

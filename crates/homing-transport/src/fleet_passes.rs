@@ -29,7 +29,7 @@ impl FleetPasses {
         let mut chosen = self.chosen.lock();
         match wanted {
             Some((_, pass)) => chosen.insert(relay.clone(), pass.clone()),
-            // A relay that predates fleets rejects a pass that carries a proof.
+            // The relay asks for none of these fleets, so it is shown no proof.
             None => chosen.remove(relay),
         };
     }

@@ -74,7 +74,7 @@ pub const LINK_WINDOW_BYTES: u32 = 2 << 20;
 /// grows with their windows and around stalled readers.
 pub const STREAMS_WINDOW_BYTES: u32 = 64 << 20;
 /// The application streams that a link shares its connection with. Their windows of 1.25 MB each
-/// leave it room in an older peer's send buffer of 10 MB.
+/// add up to less than 10 MB, which bounds the data that can be queued beside the link's messages.
 pub(crate) const STREAMS_BESIDE_LINK_MAX: u64 = 7;
 /// How long streams survive their peer's silence: an outage of two minutes, and the reconnect after
 /// it. It is QUIC's idle timeout for their connections, and includes time asleep.

@@ -143,7 +143,7 @@ impl RelayServer {
         if is_about_certificate(&error) && self.book.in_use().contains(&self.relay) {
             self.book.mistrusted.add(std::slice::from_ref(&self.relay));
         }
-        // Earlier versions sent the alias, and a balancer may pass only that on to the relay.
+        // A balancer that routes by SNI may be set up to pass only the alias on to the relay.
         let Some(pin) = self.relay.pin else { return Err(error) };
         let Ok(socket) = self.connect(dial, Some(took)).await else { return Err(error) };
         self.secure_as(&alias_host(self.authority(), &pin), socket, context).await.or(Err(error))

@@ -70,9 +70,6 @@ struct Reply {
     draining: Option<bool>,
     #[n(4)]
     promise_ms: Option<u32>,
-    /// Only older hosts set this.
-    #[n(5)]
-    shareable: Option<bool>,
     #[n(7)]
     sticky: Option<bool>,
     #[n(8)]
@@ -82,22 +79,16 @@ struct Reply {
 }
 
 impl Reply {
-    /// Older callers read this as a reason to try again shortly.
-    const DRAINING: Self = Self { draining: Some(true), ..Self::refusal(Refusal::RateLimited) };
-    /// Older callers read this as a drain, and wait too.
-    const RESTARTING: Self = Self { restarting: Some(true), ..Self::DRAINING };
+    fn refusal(why: Refusal) -> Self {
+        Self { refused: Some(why), ..Self::default() }
+    }
 
-    const fn refusal(why: Refusal) -> Self {
-        Self {
-            refused: Some(why),
-            protocol: None,
-            draining: None,
-            promise_ms: None,
-            shareable: None,
-            sticky: None,
-            reads: None,
-            restarting: None,
-        }
+    fn draining() -> Self {
+        Self { draining: Some(true), ..Self::default() }
+    }
+
+    fn restarting() -> Self {
+        Self { restarting: Some(true), ..Self::default() }
     }
 
     fn speaking(self, protocol: Protocol) -> Self {
@@ -115,7 +106,7 @@ impl Reply {
         let stated = READS.iter().find(|(number, _)| Some(*number) == self.reads);
         let reads = match stated {
             Some((_, reads)) => *reads,
-            None if protocol == Protocol::Http || self.shareable == Some(true) => Reads::Http,
+            None if protocol == Protocol::Http => Reads::Http,
             None => Reads::Nothing,
         };
         Handling { is_sticky: self.sticky == Some(true), reads }
@@ -139,8 +130,8 @@ pub struct Acceptance {
 pub fn read_reply(bytes: &[u8]) -> Result<Acceptance, StreamError> {
     let reply = cbor::decode(bytes, HEADER_BYTES_MAX);
     match reply.map_err(|e| StreamError::Broken(e.to_string()))? {
-        Reply { refused: Some(_), restarting: Some(true), .. } => Err(StreamError::Restarting),
-        Reply { refused: Some(_), draining: Some(true), .. } => Err(StreamError::Draining),
+        Reply { restarting: Some(true), .. } => Err(StreamError::Restarting),
+        Reply { draining: Some(true), .. } => Err(StreamError::Draining),
         Reply { refused: Some(why), .. } => Err(StreamError::Refused(why)),
         reply @ Reply { promise_ms, .. } => {
             let protocol = reply.speaks();
@@ -296,12 +287,12 @@ impl IncomingStream {
 
     /// Refuses the stream because this agent is draining, so that the caller goes elsewhere.
     pub fn refuse_draining(mut self) {
-        self.send_refusal(Reply::DRAINING);
+        self.send_refusal(Reply::draining());
     }
 
     /// Refuses the stream because the service's program may be restarting, so that the caller waits.
     pub fn refuse_restarting(mut self) {
-        self.send_refusal(Reply::RESTARTING);
+        self.send_refusal(Reply::restarting());
     }
 
     fn send_refusal(&mut self, reply: Reply) {
@@ -377,7 +368,7 @@ mod tests {
         assert_eq!(read_reply(&[0xa1, 0x02, 0x07]).unwrap().protocol, Protocol::Bytes);
         let promising = [0xa1, 0x04, 0x18, 100];
         assert_eq!(read_reply(&promising).unwrap().promise, Duration::from_millis(100));
-        assert_eq!(read_reply(&[0xa1, 0x05, 0xf5]).unwrap().handling.reads, Reads::Http);
+        assert_eq!(read_reply(&[0xa1, 0x02, 0x01]).unwrap().handling.reads, Reads::Http);
         let handling = read_reply(&[0xa2, 0x07, 0xf5, 0x08, 0x02]).unwrap().handling;
         assert_eq!(handling, Handling { is_sticky: true, reads: Reads::Mcp });
         let no = Reply::refusal(Refusal::ScopeDenied);
@@ -386,10 +377,10 @@ mod tests {
             read_reply(&[0xa1, 0x01, 0x02]),
             Err(StreamError::Refused(Refusal::ScopeDenied))
         );
-        let draining = cbor::encode(&Reply::DRAINING);
-        assert_eq!(draining, [0xa2, 0x01, 0x04, 0x03, 0xf5]);
+        let draining = cbor::encode(&Reply::draining());
+        assert_eq!(draining, [0xa1, 0x03, 0xf5]);
         assert_eq!(read_reply(&draining), Err(StreamError::Draining));
-        assert_eq!(read_reply(&cbor::encode(&Reply::RESTARTING)), Err(StreamError::Restarting));
+        assert_eq!(read_reply(&cbor::encode(&Reply::restarting())), Err(StreamError::Restarting));
     }
 
     #[test]

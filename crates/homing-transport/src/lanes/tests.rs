@@ -163,7 +163,7 @@ fn a_forger_has_one_attempt() {
 fn the_examples_of_the_spec_hold() {
     let spec = include_str!("../../../../spec/27-lanes.md");
     let offer = cbor::encode(&Offer { stream: 4, addresses: Vec::new() });
-    assert!(Header::decode(&offer).is_err(), "an older host would accept an offer");
+    assert!(Header::decode(&offer).is_err(), "an offer must not pass for a header");
     let mut cipher = Cipher::new(&[1; 32]);
     let [first, second] = ["hello"; 2].map(|text| cipher.seal(text.into()).parts().concat());
     for bytes in [offer, cipher.token().into(), first, second] {

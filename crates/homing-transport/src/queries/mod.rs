@@ -6,8 +6,7 @@
 //! length u32 BE ‖ {12 0, 14 true} ‖ packet ────►   nothing; the packet counts as relayed
 //! length u32 BE ‖ {12 0, 15 true}         ─────►   nothing; the receiver checks its relays
 //! ```
-//! A query names no service, so an older host refuses it, and an older opener never reads it. See
-//! `spec/06-stream.md`.
+//! A query names no service, which tells it from a stream's header. See `spec/06-stream.md`.
 
 pub(crate) mod alert;
 pub(crate) mod handover;

@@ -49,7 +49,7 @@ mod tests {
     use crate::stream::Header;
 
     #[test]
-    fn the_bytes_of_queries_are_pinned_and_mean_nothing_to_older_hosts() {
+    fn the_bytes_of_queries_are_pinned_and_are_no_stream_header() {
         for (stream, bytes) in [(Some(4), &[0xa2, 12, 23, 13, 4][..]), (None, &[0xa1, 12, 23])] {
             let query = Query { bytes: 23, stream, ..Query::default() };
             assert_eq!(cbor::encode(&query), bytes);

@@ -167,7 +167,7 @@ impl Bulk {
         if state.is_closed { None } else { state.arrivals.add(header, halves) }
     }
 
-    /// Asks again once the stream has carried four times as much. An older host always refuses.
+    /// Asks again once the stream has carried four times as much.
     pub(super) fn on_refusal(&self, position: u64) {
         self.state.lock().asks_from = Some(position.saturating_mul(4));
     }

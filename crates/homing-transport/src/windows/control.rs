@@ -24,7 +24,7 @@ const ACCEPTED: u8 = 1;
 
 pub(super) type Halves = (SendStream, RecvStream);
 
-/// Takes the place of a stream's header. It names no service, so an older version refuses it.
+/// Takes the place of a stream's header. It names no service, which tells the two apart.
 #[derive(Debug, PartialEq, Eq, Encode, Decode)]
 #[cbor(map)]
 pub(crate) struct Header {

@@ -77,7 +77,7 @@ fn a_window_is_not_reduced_again_before_the_last_reduction_has_taken_effect() {
 }
 
 #[test]
-fn the_header_is_pinned_and_no_older_version_takes_it() {
+fn the_header_is_pinned_and_is_neither_a_stream_header_nor_an_offer() {
     let header = Header { stream: 4, attempt: 1, index: STRIPES };
     let bytes = [0xa3, 8, 4, 9, 1, 10, 12];
     assert_eq!(cbor::encode(&header), bytes);
