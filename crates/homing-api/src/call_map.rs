@@ -148,7 +148,7 @@ pub struct MapAgent {
 pub struct MissingSummary {
     /// The member.
     pub agent: MapAgent,
-    /// `offline`, `denied`, `too_old` or `not_asked`.
+    /// `offline`, `denied` or `not_asked`.
     pub reason: String,
 }
 

@@ -18,7 +18,7 @@ use homing_core::io::{FleetView, PeerRef, RosterEntry, TrustState};
 use homing_core::view::PeerView;
 use homing_fleet::roster;
 use homing_streams::dialer::Dialer;
-use homing_streams::reports::{self, Reply};
+use homing_streams::reports;
 use homing_types::fleet::{FleetError, FleetId};
 use homing_types::limits::SERVICES_MAX;
 use homing_types::statement::SignedStatement;
@@ -267,7 +267,7 @@ pub(crate) fn recorded(record: &Record) -> Services {
     record.services.iter().map(|service| (service.clone(), speaks(service))).collect()
 }
 
-/// Asks a host for the services that this agent may use. An older one gives `None`.
+/// Asks a host for the services that this agent may use. Returns `None` if it refuses.
 pub(crate) async fn report(
     dialer: &Dialer,
     host: NodeId,
@@ -276,7 +276,7 @@ pub(crate) async fn report(
     let stream = dialer.open_card(host).await?;
     let path = format!("{PROTOCOLS_PATH}{wanted}");
     let reply = reports::fetch::<BTreeMap<Service, Option<String>>>(stream, &path).await?;
-    let Reply::Report(all) = reply else { return Ok(None) };
+    let Some(all) = reply else { return Ok(None) };
     let services = all.iter().map(|(name, stated)| (name.clone(), is_mcp(name, stated.as_deref())));
     Ok(Some(services.take(REPORTED_MAX).collect()))
 }

@@ -6,7 +6,7 @@ use futures_util::future::BoxFuture;
 use homing_api::{ApiError, Code};
 use homing_control::agent::AgentHandle;
 use homing_streams::dialer::Dialer;
-use homing_streams::reports::{self, Reply, TOOLS_PATH, TriedList};
+use homing_streams::reports::{self, TOOLS_PATH, TriedList};
 use homing_types::{NodeId, Service};
 
 use crate::client::link::{Connect, Link};
@@ -50,7 +50,7 @@ pub(crate) async fn fetch(
     service: &Service,
 ) -> Result<Option<Arc<Listing>>, ApiError> {
     let (stream, path) = (dialer.open_card(host).await?, format!("{TOOLS_PATH}{service}"));
-    let Reply::Report(list) = reports::fetch::<TriedList>(stream, &path).await? else {
+    let Some(list) = reports::fetch::<TriedList>(stream, &path).await? else {
         return Ok(None);
     };
     if list.down {

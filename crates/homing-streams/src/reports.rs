@@ -1,6 +1,4 @@
 //! JSON reports that an agent gives to trusted peers over HTTP on the built-in `card` service.
-//!
-//! An older agent answers any path with its card, so a header marks the reports.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -20,7 +18,6 @@ use crate::call_limit::CallLimit;
 use crate::dialer::Dialer;
 use crate::streams::Stream;
 
-const MARK: &str = "homing-report";
 /// The time allowed for reaching a peer, and again for its report.
 const TIMEOUT: Duration = Duration::from_secs(5);
 /// How long a diagnosis waits for a peer.
@@ -45,21 +42,11 @@ pub struct TriedList {
     pub down: bool,
 }
 
-/// What a peer has answered.
-pub enum Reply<T> {
-    /// The peer sent the requested report.
-    Report(T),
-    /// The peer declined to give the report.
-    Refused,
-    /// The peer's version does not support the request.
-    TooOld,
-}
-
 /// Builds the response; `None` refuses.
 pub fn response(report: Option<impl Serialize>) -> Response<Full<Bytes>> {
     let status = if report.is_some() { 200 } else { 403 };
     let body = serde_json::to_string(&report).expect("reports serialise");
-    let response = Response::builder().status(status).header(MARK, "1");
+    let response = Response::builder().status(status);
     response.header("content-type", "application/json").body(body.into()).expect("valid headers")
 }
 
@@ -72,17 +59,12 @@ impl Dialer {
     }
 }
 
-/// Fetches a report over a stream to the peer's `card` service.
-pub async fn fetch<T: DeserializeOwned>(stream: Stream, path: &str) -> Result<Reply<T>, ApiError> {
+/// Fetches a report over a stream to the peer's `card` service. Returns `None` if the peer refuses.
+pub async fn fetch<T: DeserializeOwned>(stream: Stream, path: &str) -> Result<Option<T>, ApiError> {
     let peer = stream.peer().fmt_short();
     let exchange = homing_http::client::fetch_text(stream, path, RESPONSE_BYTES_MAX);
     let response = tokio::time::timeout(TIMEOUT, exchange).await.ok().flatten();
-    let (head, body) = response.ok_or_else(|| problem::silent(&peer, TIMEOUT))?;
-    let mut fields = head.lines().filter_map(|line| line.split_once(':'));
-    if !fields.any(|(name, _)| name.eq_ignore_ascii_case(MARK)) {
-        return Ok(Reply::TooOld);
-    }
-    let report: Option<T> = serde_json::from_str(&body)
-        .map_err(|_| ApiError::new(Code::StreamBroken, format!("{peer} sent an invalid report")))?;
-    Ok(report.map_or(Reply::Refused, Reply::Report))
+    let (_, body) = response.ok_or_else(|| problem::silent(&peer, TIMEOUT))?;
+    serde_json::from_str(&body)
+        .map_err(|_| ApiError::new(Code::StreamBroken, format!("{peer} sent an invalid report")))
 }

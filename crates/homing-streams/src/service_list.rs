@@ -43,7 +43,7 @@ pub fn response(
 }
 
 /// Fetches the list over a stream to the peer's `card` service. An unlisted service is included
-/// only if it is `wanted`. Returns `None` if the peer is too slow or too old to provide a list.
+/// only if it is `wanted`. Returns `None` if the peer is too slow, or its answer is invalid.
 pub async fn fetch(
     stream: impl AsyncRead + AsyncWrite + Unpin,
     wanted: &Service,

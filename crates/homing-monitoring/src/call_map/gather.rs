@@ -10,7 +10,7 @@ use std::time::Duration;
 use futures_util::future::join_all;
 use homing_api::call_map::{CallMap, MapAgent, MapShare, MissingSummary};
 use homing_streams::dialer::Dialer;
-use homing_streams::reports::{self, Reply};
+use homing_streams::reports;
 use homing_types::fleet::FleetId;
 use homing_types::{Mono, NodeId};
 use parking_lot::Mutex;
@@ -183,7 +183,7 @@ impl Round {
         let mut answers = self.answers.lock();
         answers.remove(&peer);
         let answer = match reply {
-            Ok(Reply::Report(mut rows)) => {
+            Ok(Some(mut rows)) => {
                 let room = GATHERED_ROWS_MAX.saturating_sub(row_count(&answers));
                 rows.truncate(room.min(ROWS_MAX));
                 let mut room = (room - rows.len()).min(ROWS_MAX);
@@ -195,8 +195,7 @@ impl Round {
                 }
                 Ok(rows.into())
             }
-            Ok(Reply::Refused) => Err("denied"),
-            Ok(Reply::TooOld) => Err("too_old"),
+            Ok(None) => Err("denied"),
             Err(error) if error.code.denies_access() => Err("denied"),
             Err(_) => Err("offline"),
         };

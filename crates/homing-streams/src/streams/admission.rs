@@ -186,7 +186,6 @@ impl Streams {
 fn refusal_of(failure: &Failure) -> Refusal {
     match failure {
         Failure::NotTrusted { state: TrustState::Expired, .. } => Refusal::TrustExpired,
-        // Older peers would read an unknown refusal as an acceptance.
         Failure::ScopeDenied { .. } | Failure::Unattested { .. } => Refusal::ScopeDenied,
         Failure::Limit { .. } => Refusal::RateLimited,
         Failure::Refused { refusal, .. } => *refusal,

@@ -4,7 +4,7 @@ use homing_api::{ApiError, Code};
 use homing_core::Failure;
 use homing_core::access::{Decision, Relation, Verdict};
 use homing_expose::readiness::{self, Readiness};
-use homing_streams::reports::{self, Reply};
+use homing_streams::reports;
 use homing_streams::service_list;
 use homing_streams::streams::Stream;
 use homing_types::Name;
@@ -97,9 +97,7 @@ impl Node {
         let to = &case.to;
         let target = readiness::target(&case.service, case.request.example());
         let why = match reports::fetch(card, &target).await {
-            Ok(Reply::Report(state)) => return set_readiness(case, permit, Some(state), steps),
-            Ok(Reply::Refused) => return set_readiness(case, permit, None, steps),
-            Ok(Reply::TooOld) => format!("{} runs a version that cannot tell", to.label),
+            Ok(state) => return set_readiness(case, permit, state, steps),
             Err(error) => error.message,
         };
         // The list has neither the built-in services nor those that the host denies.

@@ -9,7 +9,7 @@ use homing_control::events::state_of;
 use homing_core::access::{Basis, Decision, GRANT_RULE, Relation};
 use homing_core::io::TrustState;
 use homing_expose::readiness::{self, Readiness, Ruling};
-use homing_streams::reports::{self, Reply};
+use homing_streams::reports;
 use homing_types::{NodeId, Service};
 use tokio::time::timeout;
 
@@ -114,7 +114,7 @@ impl Node {
         read.await
     }
 
-    /// Asks a host. Returns `None` if it is offline, or too old to tell.
+    /// Asks a host. Returns `None` if it is offline or cannot tell.
     async fn ruling_of(
         &self,
         host: NodeId,
@@ -124,12 +124,11 @@ impl Node {
         let card = self.shared.dialer.open_card(host).await.ok()?;
         let target = readiness::target(service, request.example());
         match reports::fetch::<Readiness>(card, &target).await.ok()? {
-            Reply::Report(state) => state.ruling,
-            Reply::Refused => {
+            Some(state) => state.ruling,
+            None => {
                 let rule = "the host's copy of the policy".to_owned();
                 Some(Ruling { allowed: false, rule, unreadable: false })
             }
-            Reply::TooOld => None,
         }
     }
 }
