@@ -22,8 +22,8 @@ use super::wire::{BUSY, DENIED, NOT_GRANTED, NOT_HERE, Source, UNATTESTED};
 pub(super) struct Ask {
     pub peer: NodeId,
     pub endpoint: InstanceId,
-    /// The file or folder that it is fetching. Version 0.3.0 does not say.
-    pub within: Option<ContentId>,
+    /// The file or folder that it is fetching.
+    pub within: ContentId,
     pub content: Vec<ContentId>,
     /// The owner of the reference, if this agent is handing the peer a version to keep.
     pub kept_for: Option<NodeId>,
@@ -63,21 +63,25 @@ impl Content {
     /// Returns the publisher that lets the peer have the content.
     pub(super) async fn clear(self: &Arc<Self>, ask: &Ask) -> Result<NodeId, Refusal> {
         self.presume_origins().await;
-        let mut outcome = Err(Refusal::of(NOT_HERE));
-        if let Some(root) = ask.within {
-            let content = ask.content.clone();
-            if self.with_store(move |store| Ok(store.covers(root, &content))).await? {
-                outcome = self.clear_among(ask, &[root]).await;
-            }
-            // Otherwise a forged manifest could make the peer collect the files of other folders.
-            let is_single = ask.content.iter().all(|cid| *cid == root);
-            if !is_single || !outcome.as_ref().is_err_and(|it| it.code != BUSY) {
-                return outcome;
-            }
+
+        let root = ask.within;
+        let content = ask.content.clone();
+        let outcome = if self.with_store(move |store| Ok(store.covers(root, &content))).await? {
+            self.clear_among(ask, &[root]).await
+        } else {
+            Err(Refusal::of(NOT_HERE))
+        };
+
+        // Only a single file may also be cleared as part of another folder. Otherwise a forged
+        // manifest could make the peer collect the files of other folders.
+        let is_single = ask.content.iter().all(|cid| *cid == root);
+        if !is_single || !outcome.as_ref().is_err_and(|it| it.code != BUSY) {
+            return outcome;
         }
+
         let content = ask.content.clone();
         let mut roots = self.with_store(move |store| Ok(store.covering(&content))).await?;
-        roots.retain(|root| Some(*root) != ask.within);
+        roots.retain(|other| *other != root);
         match self.clear_among(ask, &roots).await {
             Err(Refusal { code: NOT_HERE, .. }) => outcome,
             other => other,

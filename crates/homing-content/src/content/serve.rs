@@ -106,7 +106,7 @@ async fn serve(
 }
 
 async fn upload(role: &Arc<Content>, stream: &mut Stream, first: Request) -> io::Result<()> {
-    let (peer, within) = (stream.peer(), first.within);
+    let (peer, within) = (stream.peer(), first.within.unwrap_or(first.cid));
     let crowd = first.crowd.filter(|_| role.store.shelves.locate(first.cid).is_some());
     let mut requests = vec![first];
     while requests.len() < REQUESTS_MAX

@@ -38,7 +38,7 @@ pub struct Request {
     /// Asks for the references that the receiver keeps for this owner instead.
     #[n(5)]
     pub(super) recall: Option<NodeId>,
-    /// Narrows that to one name. An older keeper sends all.
+    /// Narrows that to one name.
     #[n(6)]
     pub(super) name: Option<String>,
     /// In the first request: the file or folder that all of them are part of.
@@ -75,8 +75,10 @@ pub struct Reply {
 
 /// The publisher of some content, as a holder names it.
 #[derive(Clone, Debug)]
-pub(crate) struct Source {
+pub struct Source {
+    /// The agent that has published the content.
     pub publisher: NodeId,
+    /// Whom that agent would serve, if the holder knows.
     pub audience: Option<Audience>,
 }
 
@@ -150,14 +152,16 @@ impl Reply {
         Self { size: Some(size), ..Self::default() }
     }
 
-    pub(super) fn naming(self, source: Option<&Source>) -> Self {
+    /// Adds the publisher and its audience.
+    #[must_use]
+    pub fn naming(self, source: Option<&Source>) -> Self {
         let audience = source.and_then(|it| Some(it.audience.as_ref()?.bytes().to_vec().into()));
         Self { publisher: source.map(|it| it.publisher), audience, ..self }
     }
 
-    /// Returns the publisher, or `None` if its audience is invalid. Version 0.3.0 names none.
-    pub(super) fn source(&self, presumed: NodeId) -> Option<Source> {
-        let publisher = self.publisher.unwrap_or(presumed);
+    /// Returns the publisher, or `None` if there is none or its audience is invalid.
+    pub(super) fn source(&self) -> Option<Source> {
+        let publisher = self.publisher?;
         let audience = match &self.audience {
             Some(bytes) => Some(Audience::verify(bytes).filter(|it| it.publisher() == publisher)?),
             None => None,

@@ -28,7 +28,6 @@ use crate::content::limits::{
     SHARE_GROUPS_MIN, SHARE_PATIENCE, SOURCES_MAX,
 };
 use crate::content::role::{Content, service};
-use crate::content::store::versions::Label;
 use crate::content::tree::last_group;
 use crate::content::wire::{Reply, Request, Source};
 
@@ -308,12 +307,8 @@ impl<'a> Holders<'a> {
         let (proof, reply): (Proof, Reply) =
             self.exchange(channel, vec![Request { crowd, ..request }], read).await?;
         if cid == self.wanted.cid && group.is_none() {
-            let presumed = match self.wanted.label {
-                Some(Label::Own(_)) => self.role.me,
-                _ => self.wanted.publisher.map_or(proof.1, |(id, _)| id),
-            };
-            let invalid = || FetchError::Invalid("sent an invalid audience".into());
-            let _ = self.source.set(reply.source(presumed).ok_or_else(invalid)?);
+            let invalid = || FetchError::Invalid("sent no valid publisher or audience".into());
+            let _ = self.source.set(reply.source().ok_or_else(invalid)?);
         }
         Ok(proof)
     }

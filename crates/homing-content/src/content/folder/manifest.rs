@@ -69,7 +69,7 @@ pub struct Entry<'a> {
     /// What it is.
     #[b(2)]
     pub body: Body<'a>,
-    /// The permissions that a private entry must not get. Older readers ignore this.
+    /// The permissions that a private entry must not get.
     #[n(3)]
     pub umask: Option<u8>,
 }

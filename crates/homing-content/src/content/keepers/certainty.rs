@@ -299,7 +299,7 @@ fn possible_keepers<'a>(
     roster.iter().filter(is_possible).collect()
 }
 
-/// Returns whether a member is older than the relays' stores, and has not told them what it keeps.
+/// Returns whether a member joined before the relays' stores began, and has not been seen since.
 fn is_unheard(member: &RosterEntry, since: Wall) -> bool {
     let recorded = member.record.as_ref().map(|record| record.issued);
     let last_sign = member.presence.last_seen.max(recorded);

@@ -224,9 +224,7 @@ impl Content {
             Step { refusal: Some((code, text)), .. } => {
                 Err(refusal(&code, not_kept, &text, &label))
             }
-            _ => Err(ApiError::new(Code::ScopeDenied, not_kept)
-                .why("it runs an older version, which keeps only the record")
-                .hint(format!("upgrade {label}"))),
+            _ => Err(ApiError::new(Code::ScopeDenied, not_kept).why("it sent an invalid answer")),
         }
     }
 
@@ -263,7 +261,7 @@ impl Content {
             let ask = Ask {
                 peer: stream.peer(),
                 endpoint: stream.endpoint(),
-                within: Some(version.content.unwrap_or(NO_CONTENT)),
+                within: version.content.unwrap_or(NO_CONTENT),
                 content: requests.iter().map(|request| request.cid).collect(),
                 kept_for: Some(version.owner),
             };

@@ -2,7 +2,7 @@
 
 use homing_types::{Cid, ContentId, Reference};
 
-/// Returns the CID in a reference's value. A folder's ends in `/`, which older readers refuse.
+/// Returns the CID in a reference's value. A folder's ends in `/`.
 #[must_use]
 pub fn cid_in(value: &str) -> Option<Cid> {
     let text = value.trim_prefix("/ipfs/");

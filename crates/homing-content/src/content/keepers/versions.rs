@@ -205,7 +205,7 @@ impl Content {
         if owner != self.me && owner != peer && !versions.is_empty() {
             let known = self.known(owner, name.as_str()).await;
             let root = known.as_ref().and_then(content_of).unwrap_or(NO_CONTENT);
-            let ask = Ask { peer, endpoint, within: None, content: Vec::new(), kept_for: None };
+            let ask = Ask { peer, endpoint, within: root, content: Vec::new(), kept_for: None };
             if let Err(refusal) = self.clear_with(&ask, Origin::Agent(owner), root).await {
                 withhold(stream, refusal).await?;
                 return stream.finish(IDLE_TIMEOUT).await;
@@ -262,13 +262,9 @@ impl Content {
             write_frame(&mut stream, &request).await.ok()?;
             stream.shutdown().await.ok()?;
             let frame = timeout(2 * RECALL_TIMEOUT, read_frame(&mut stream)).await.ok()?.ok()?;
-            // An older version answers with its list of references, and has no entries.
-            match frame.and_then(|frame| Reply::decode(&frame).ok()?.outcome()) {
-                Some(Ok(_)) => {
-                    read_entries(&mut stream, owner, VERSIONS_LISTED_MAX).await.ok().map(Ok)
-                }
-                Some(Err(refused)) => denial(refused).map(Err),
-                None => Some(Ok(Vec::new())),
+            match Reply::decode(&frame?).ok()?.outcome()? {
+                Ok(_) => read_entries(&mut stream, owner, VERSIONS_LISTED_MAX).await.ok().map(Ok),
+                Err(refused) => denial(refused).map(Err),
             }
         };
         match timeout(IDLE_TIMEOUT, exchange).await.ok().flatten() {

@@ -46,7 +46,7 @@ pub struct Keep {
     pub keepers: Keepers,
 }
 
-/// A keeper's next word. Its numbers differ from a reply's, which is what an older keeper sends.
+/// A keeper's next word.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Encode, Decode)]
 #[cbor(map)]
 pub struct Step {

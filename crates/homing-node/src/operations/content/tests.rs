@@ -9,7 +9,7 @@ use homing_api::documents::AddContentRequest;
 use homing_api::documents::{ApproveRequest, FetchRequest, Fetched, HandshakeRequest};
 use homing_api::{ApiError, Code};
 use homing_content::content::tree::{Tree, groups};
-use homing_content::content::wire::{Reply, Request, read_frame, write_frame};
+use homing_content::content::wire::{Reply, Request, Source, read_frame, write_frame};
 use homing_streams::streams::Stream;
 use homing_testing::{WAIT_LIMIT, until_async};
 use homing_types::ContentId;
@@ -54,7 +54,7 @@ enum Lie {
 }
 
 impl Lie {
-    async fn tell(self, stream: &mut Stream, tree: &Tree) -> Option<()> {
+    async fn tell(self, stream: &mut Stream, tree: &Tree, source: &Source) -> Option<()> {
         let frame = read_frame(stream).await.ok()??;
         let request = Request::decode(&frame).unwrap();
         let size = tree.pairs.tree.size();
@@ -74,7 +74,7 @@ impl Lie {
             Lie::Less if !first => bytes.truncate(half),
             _ => {}
         }
-        write_frame(stream, &Reply::yes(claimed)).await.ok()?;
+        write_frame(stream, &Reply::yes(claimed).naming(first.then_some(source))).await.ok()?;
         if matches!(self, Lie::Trickle) && !first {
             for byte in bytes {
                 stream.write_all(&[byte]).await.ok()?;
@@ -97,9 +97,10 @@ impl Liar {
         let home = tempfile::tempdir().unwrap();
         let node = start(&home, "liar", "content.serve", "false").await;
         let mut listener = node.shared.streams.listen_built_in("content");
+        let source = Source { publisher: node.node_id(), audience: None };
         tokio::spawn(async move {
             while let Some(mut stream) = listener.accept().await {
-                lie.tell(&mut stream, &tree).await;
+                lie.tell(&mut stream, &tree, &source).await;
             }
         });
         Self { node, _home: home }
