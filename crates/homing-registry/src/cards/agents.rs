@@ -4,9 +4,9 @@
 //! {"uri": "urn:homing:agents:1", "params": {"agents": [
 //!   {"service": "refunds", "name": "Refunds", "description": "…", "skills": […]}]}}
 //! ```
-//! Each service serves its own card. The published one is that of the service `a2a`, where callers
-//! of 0.4.0 look for it, or else that of the first agent. Registries and `find` read only that card,
-//! so this extension gives them the words of the others, without a new format of record or database.
+//! Each service serves its own card. The published one is that of the service `a2a`, which is the
+//! default, or else that of the first agent. Registries and `find` read only that card, so this
+//! extension gives them the words of the others.
 
 use homing_types::Service;
 use serde_json::{Map, Value, json};

@@ -253,20 +253,8 @@ async fn one(
         timeout_ms: None,
         ..body.clone()
     };
-    let post = |question: &SearchBody| {
-        let json = Bytes::from(serde_json::to_vec(question).expect("plain values serialise"));
-        exchange::post(&*app.network, peer, "/v1/search", json)
-    };
-    let exchange = async {
-        match post(&question).await {
-            // An older registry refuses this filter. Its hits are filtered here like any others.
-            Ok((400, _)) if !question.services.is_empty() => {
-                let max_results = Some(HITS_MAX.into());
-                post(&SearchBody { services: Vec::new(), max_results, ..question.clone() }).await
-            }
-            answer => answer,
-        }
-    };
+    let json = Bytes::from(serde_json::to_vec(&question).expect("plain values serialise"));
+    let exchange = exchange::post(&*app.network, peer, "/v1/search", json);
     let (state, why, answer) = match tokio::time::timeout(timeout, exchange).await {
         Err(_) => (PeerState::Timeout, None, None),
         Ok(Err(why)) => (PeerState::Unreachable, Some(why), None),

@@ -117,7 +117,7 @@ fn each_agent_answers_as_itself_on_every_route_and_is_found() {
         assert_eq!(done.stdout.replace('\n', ""), answer.trim_end(), "{done:?}");
     }
     assert_eq!(host.json(&["a2a", "expose", &desk.at("/a2a/billing")])["changed"], false);
-    // Callers of 0.4.0 use this card for the default service. It is checked against the record.
+    // The published card is that of the default service. It is checked against the record.
     let published =
         caller.until_json(&["card", "get", "agent-b"], |card| card.to_string().contains("refunds"));
     assert!(published.to_string().contains("Handles billing"), "{published}");
