@@ -101,9 +101,10 @@ impl Verifier {
         let verifier = self.clone();
         self.dialer.agent.spawn(async move {
             let peer = challenge.peer.to_string();
-            let stream = verifier.open(&peer).await.map_err(|error| {
-                anyhow!("the attester is unreachable or too old ({})", error.code)
-            });
+            let stream = verifier
+                .open(&peer)
+                .await
+                .map_err(|error| anyhow!("the attester is unreachable ({})", error.code));
             drop(verifier.challenge(stream, challenge).await);
         });
     }
@@ -145,7 +146,7 @@ impl Verifier {
         Ok(findings)
     }
 
-    /// Tells a peer in the background what its evidence has led to. An older one hangs up.
+    /// Tells a peer in the background what its evidence has led to.
     fn send_verdict(&self, peer: NodeId, mut stream: Stream) {
         let (agent, now) = (self.dialer.agent.clone(), self.dialer.agent.now());
         self.dialer.agent.spawn(async move {

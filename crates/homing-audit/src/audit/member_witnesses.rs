@@ -90,9 +90,9 @@ impl Witness {
                 sleep(POLL).await;
             }
         };
-        timeout(COSIGN_TIMEOUT, cosigned).await.map_err(|_| {
-            "it does not cosign; it may run an earlier version or witness too many logs".to_owned()
-        })
+        timeout(COSIGN_TIMEOUT, cosigned)
+            .await
+            .map_err(|_| "it does not cosign; it may witness too many logs".to_owned())
     }
 
     fn report(&self, cause: Option<String>) {

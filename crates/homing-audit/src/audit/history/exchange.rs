@@ -89,7 +89,7 @@ impl Exchange {
                 reply.ok().and_then(Result::ok).ok_or_else(|| "it does not answer".into())
             }
             () = sending => {
-                Err("the link to it is down, or its version is too old to keep logs".into())
+                Err("the link to it is down".into())
             }
         }
     }

@@ -260,7 +260,7 @@ impl History {
         warrant: Option<&Warrant>,
     ) -> Result<Vec<(Wall, u64)>, String> {
         let asked = self.exchange.ask(peer, Request::Sizes(warrant.cloned()), REPLY_TIMEOUT).await;
-        match asked.map_err(|why| format!("{why}; it may be too old to return logs"))? {
+        match asked? {
             Reply::Sizes(sizes) => Ok(sizes),
             Reply::Refused(Refusal::NotKeeping) => Ok(Vec::new()),
             Reply::Refused(Refusal::NotAdmitted) => {
