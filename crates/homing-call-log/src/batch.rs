@@ -18,7 +18,7 @@ use serde::{Deserialize, Serialize};
 
 use crate::files;
 
-/// The purpose of the key events that commit to calls. Older versions reject a new kind of fact.
+/// The purpose of the key events that commit to calls. Stored logs hold this text, so it is fixed.
 pub(crate) const PURPOSE: &str = "call log";
 
 pub(crate) type Digest = [u8; 32];

@@ -6,7 +6,7 @@
 //! | owes an acknowledgement | no | no |
 //! | may have the bytes of a large HTTP/2 request queued | no | no |
 //! | announces its close: HTTP/2, or [`crate::hop::FAREWELL`] | yes | yes |
-//! | does not: an older daemon, or a program behind a raw stream | yes | if it was just in use |
+//! | does not: a program behind a raw stream | yes | if it was just in use |
 
 use std::collections::HashMap;
 use std::sync::Arc;

@@ -54,7 +54,7 @@ pub const DELIVERY_PATIENCE: Duration = Duration::from_secs(11);
 /// Requests that follow each other this closely have that long too, even if they are not safe.
 pub const BACK_TO_BACK: Duration = Duration::from_millis(50);
 /// How long a connection that may close unannounced can have been idle and still carry a request
-/// that cannot be repeated. gunicorn closes one after 2 s, and so does an older daemon that drains.
+/// that cannot be repeated. gunicorn closes one after 2 s.
 pub const SERVER_FRESH_IDLE_MAX: Duration = Duration::from_secs(1);
 /// How long requests may go on reaching the previous holder of a name over pooled streams.
 pub const HOLDER_CACHE: Duration = Duration::from_millis(50);

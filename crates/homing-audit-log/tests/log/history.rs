@@ -138,7 +138,7 @@ fn a_copy_grows_across_tiles_and_verifies_as_an_export() {
     assert_eq!(repeated, Ok(301));
     assert_eq!(keeper.bundle().verify().unwrap().places[0].entries, 301);
     let first = UnverifiedEntry::parse(&host.reader.entry(0).unwrap()).unwrap();
-    assert_eq!(first.claimed().fact.kind(), "key", "older versions know this kind");
+    assert_eq!(first.claimed().fact.kind(), "key", "stored logs use this kind");
 }
 
 #[test]

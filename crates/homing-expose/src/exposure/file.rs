@@ -200,7 +200,7 @@ pub(super) fn write(path: &Path, services: Vec<Entry>) -> Result<(), ApiError> {
     sources::update(path, |all| all.flags = flags.map(|entry| entry.name.clone()).collect())?;
     let document = Document { schema: Schema::new(), services };
     let mut document = serde_json::json!(document);
-    // Older releases require this option even where it is not set.
+    // The file's format has this option even where it is not set.
     for service in document["services"].as_array_mut().into_iter().flatten() {
         service["unlisted"] = (service["unlisted"] == true).into();
     }
@@ -263,7 +263,7 @@ mod tests {
         write(&path, vec![Entry { speaks: Some(ServiceProtocol::Mcp), ..entry("a") }]).unwrap();
         assert_eq!(std::fs::read_to_string(&path).unwrap(), plain);
         assert_eq!(read(&path).unwrap()[0].speaks, Some(ServiceProtocol::Mcp));
-        // An older release has exposed something else under the name.
+        // Another service has the name, and only `protocols.json` still describes the first.
         std::fs::write(&path, plain.replace("1970", "1971")).unwrap();
         assert_eq!(read(&path).unwrap()[0].speaks, None);
     }

@@ -1,6 +1,6 @@
 //! Stores the protocols of the services in `services.json`, in `protocols.json` beside it.
 //!
-//! They have a file of their own because older releases refuse a `services.json` with unknown fields.
+//! The format of `services.json` has no field for them, and refuses unknown ones.
 
 use std::path::{Path, PathBuf};
 
@@ -15,7 +15,7 @@ use super::limits::FILE_BYTES_MAX;
 #[derive(Serialize, Deserialize)]
 struct Stated {
     name: Service,
-    /// Tells the service from another that an older release has since exposed under its name.
+    /// Tells the service from another of that name, since the two files are not written atomically.
     since: Stamp,
     protocol: ServiceProtocol,
 }

@@ -1,6 +1,6 @@
 //! Stores in `sources.json` which services come from a flag or a setting.
 //!
-//! It is a file of its own because older releases refuse a `services.json` with unknown fields.
+//! The format of `services.json` has no field for that, and refuses unknown ones.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::Path;

@@ -68,7 +68,8 @@ async fn ask_members(
         return None;
     }
     let mut members = upstream.mesh.members(exchange.target).await;
-    // An older host takes whatever it is offered, so the same one must not always come first.
+    // A program behind a raw stream ignores `IF_HELD` and takes whatever it is offered, so the same
+    // member must not always come first.
     members.sort_by_cached_key(|member| owners.key((member, &conversation.handles)));
     if !has_session && !conversation.continues() {
         members.truncate(CONTEXT_ASKS_MAX);
@@ -79,7 +80,7 @@ async fn ask_members(
         exchange.head.headers.remove(IF_HELD);
         let is_unknown = sent.as_ref().is_ok_and(|answer| match answer.response.status() {
             StatusCode::MISDIRECTED_REQUEST => answer.fate.is_some(),
-            // This is how an older host's server says so.
+            // This is how an MCP server behind a raw stream says so.
             StatusCode::NOT_FOUND => has_session,
             _ => false,
         });

@@ -1,8 +1,7 @@
 //! Tables for the outbox, inbox, receipts and subscriptions.
 //!
 //! Messages are stored in wire format and validated again when loaded. The ID of the inbox and the
-//! placement of an outgoing message are rows of `meta`, so older versions can open the file. They
-//! take a copy for an undelivered message, which its recipient then discards as a duplicate.
+//! placement of an outgoing message are rows of `meta`.
 
 use homing_core::io::{
     Addressee, Envelope, FileSource, InboxId, Incoming, MessageWrite, Outgoing, Placement,
@@ -104,7 +103,7 @@ fn forget_placement(t: &Transaction<'_>, number: u64) -> rusqlite::Result<()> {
     run(t, "DELETE FROM meta WHERE key = ?1", params![placement_key(number)])
 }
 
-/// Parses a placement, unless an older version has given its number to another message.
+/// Parses a placement, unless it is left over from another message with the same number.
 fn placement_of(text: &str, id: MessageId) -> Option<Placement> {
     let (owner, rest) = text.split_once(' ')?;
     let (kind, rest) = rest.split_once(' ').filter(|_| owner.parse::<MessageId>() == Ok(id))?;
@@ -187,7 +186,7 @@ mod tests {
     }
 
     #[test]
-    fn placements_are_read_back_unless_an_older_version_has_reused_their_number() {
+    fn placements_are_read_back_unless_another_message_has_their_number() {
         let mut connection = Connection::open_in_memory().unwrap();
         super::super::schema::prepare(&mut connection, "memory".as_ref()).unwrap();
         let t = connection.transaction().unwrap();

@@ -55,8 +55,8 @@ pub(super) fn prepare(connection: &mut Connection, path: &Path) -> Result<(), St
         transaction.pragma_update(None, "user_version", index as i64 + 1).map_err(failed)?;
         transaction.commit().map_err(failed)?;
     }
-    // An index is not a format change, so older versions can still open the file. If the disk is
-    // full, the next start creates it.
+    // An index is not a format change, so the store works without it. If the disk is full, the
+    // next start creates it.
     if let Err(error) = connection.execute_batch(super::references::INDEX) {
         tracing::warn!(%error, "cannot index the reference history");
     }

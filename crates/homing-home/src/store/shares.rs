@@ -1,4 +1,4 @@
-//! Stores the offers to lend a service. They are one row of `meta`, which older versions ignore.
+//! Stores the offers to lend a service. They are one row of `meta`.
 
 use data_encoding::BASE64;
 use homing_core::io::ShareOffer;

@@ -33,7 +33,7 @@ const CLOSE_TIMEOUT: Duration = Duration::from_secs(2);
 /// How long to wait for the end of input after the process has exited.
 const EXIT_LINGER: Duration = Duration::from_millis(250);
 /// How long to wait for a new stream after the peer's process closed one in mid-session. That
-/// usually means it was killed, but older versions also close a stream before replacing it.
+/// usually means it was killed, so the wait is short.
 const RECONNECT_MAX: Duration = Duration::from_secs(3);
 
 /// Runs the opener's side, giving up after `detached_max` without a stream.
