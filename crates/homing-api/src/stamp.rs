@@ -95,7 +95,7 @@ mod tests {
         let since = Stamp::parse_since;
         assert_eq!(since("2026-11-21 04:00+01:00"), Ok(Stamp(Wall(1_795_230_000_000))));
         assert_eq!(crate::words::age(since("2 days").unwrap()), "2d");
-        assert!(since("01/02/2026").unwrap_err().message.contains("ambiguous"));
+        assert!(since("01/02/2026").unwrap_err().message.contains("such as 2026-11-21"));
     }
 
     #[test]

@@ -31,9 +31,7 @@ pub fn not_after(der: &[u8]) -> Option<Wall> {
     if !text.is_ascii() || text.len() != "YYYYMMDDHHMMSSZ".len() {
         return None;
     }
-    for (index, separator) in [(12, ':'), (10, ':'), (8, 'T'), (6, '-'), (4, '-')] {
-        text.insert(index, separator);
-    }
+    text.insert("YYYYMMDD".len(), 'T');
     Some(text.parse::<Timestamp>().ok()?.wall)
 }
 

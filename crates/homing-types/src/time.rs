@@ -5,15 +5,21 @@ mod duration;
 mod timestamp;
 
 use std::fmt;
-use std::ops::RangeInclusive;
 use std::str::FromStr;
 use std::time::Duration;
 
+use jiff::civil::{self, DateTime};
 use minicbor::{Decode, Encode};
 use serde::{Deserialize, Serialize};
 
 pub use duration::{DurationError, parse_duration};
 pub use timestamp::{Timestamp, TimestampError};
+
+/// The Unix epoch in UTC. Civil times reach the end of the year 9999, which certificates and IPNS
+/// records use for "never", whereas [`jiff::Timestamp`] ends a day earlier.
+const EPOCH: DateTime = civil::datetime(1970, 1, 1, 0, 0, 0, 0);
+/// The length of 400 years, after which the calendar repeats.
+const CYCLE_MS: u64 = 146_097 * 86_400_000;
 
 /// A point on a monotonic clock, in microseconds since an arbitrary start.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash)]
@@ -79,18 +85,10 @@ impl Wall {
 /// RFC 3339 in UTC with milliseconds, e.g. `2026-11-21T03:00:00.000Z`.
 impl fmt::Display for Wall {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let (days, day_ms) = (self.0 / 86_400_000, self.0 % 86_400_000);
-        let (year, month, day) = civil_from_days(days);
-        let (h, m) = (day_ms / 3_600_000, day_ms / 60_000 % 60);
-        let (s, ms) = (day_ms / 1_000 % 60, day_ms % 1_000);
-        // Every row of the call log has a time, and padding seven numbers is slow.
-        let mut text = *b"-00-00T00:00:00.000Z";
-        for (at, pair) in [(1, month), (4, day), (7, h), (10, m), (13, s), (16, ms / 10)] {
-            text[at] += (pair / 10) as u8;
-            text[at + 1] += (pair % 10) as u8;
-        }
-        text[18] += (ms % 10) as u8;
-        write!(f, "{year}{}", str::from_utf8(&text).expect("it is ASCII"))
+        // A peer can sign any `u64` as a time, but jiff's calendar ends with the year 9999.
+        let time = EPOCH + Duration::from_millis(self.0 % CYCLE_MS);
+        let year = u64::from(time.year().unsigned_abs()) + self.0 / CYCLE_MS * 400;
+        write!(f, "{year}-{:02}-{:02}T{:.3}Z", time.month(), time.day(), time.time())
     }
 }
 
@@ -99,7 +97,15 @@ impl FromStr for Wall {
     type Err = WallParseError;
 
     fn from_str(text: &str) -> Result<Self, WallParseError> {
-        parse_rfc_3339(text).map(Wall).ok_or(WallParseError)
+        let wall = text.parse::<Timestamp>().map_err(|_| WallParseError)?.wall;
+
+        // The text must be the printed form, except that it may omit trailing zeros.
+        let given = text.strip_suffix('Z').ok_or(WallParseError)?;
+        let printed = wall.to_string();
+        match printed.strip_prefix(given) {
+            Some("Z" | "0Z" | "00Z" | ".000Z") => Ok(wall),
+            _ => Err(WallParseError),
+        }
     }
 }
 
@@ -121,66 +127,6 @@ fn micros(duration: Duration) -> u64 {
     u64::try_from(duration.as_micros()).unwrap_or(u64::MAX)
 }
 
-/// Converts days since 1970-01-01 to a Gregorian date (proleptic, years ≥ 1970). Method: Howard
-/// Hinnant, "chrono-Compatible Low-Level Date Algorithms", `civil_from_days`.
-fn civil_from_days(days: u64) -> (u64, u64, u64) {
-    let z = days + 719_468;
-    let (era, doe) = (z / 146_097, z % 146_097);
-    let yoe = (doe - doe / 1_460 + doe / 36_524 - doe / 146_096) / 365;
-    let doy = doe - (365 * yoe + yoe / 4 - yoe / 100);
-    let mp = (5 * doy + 2) / 153;
-    let day = doy - (153 * mp + 2) / 5 + 1;
-    let month = if mp < 10 { mp + 3 } else { mp - 9 };
-    (yoe + era * 400 + u64::from(month <= 2), month, day)
-}
-
-/// Converts a date to days since 1970, or returns `None` if it does not exist.
-fn days_from_civil(year: u64, month: u64, day: u64) -> Option<u64> {
-    let shifted = year.checked_sub(u64::from(month <= 2))?;
-    let (era, yoe) = (shifted / 400, shifted % 400);
-    let mp = if month > 2 { month - 3 } else { month.checked_add(9)? };
-    let doy = (153 * mp.min(11) + 2) / 5 + day.checked_sub(1)?;
-    let doe = yoe * 365 + yoe / 4 - yoe / 100 + doy;
-    let days = era.checked_mul(146_097)?.checked_add(doe)?.checked_sub(719_468)?;
-    (civil_from_days(days) == (year, month, day)).then_some(days)
-}
-
-/// Converts `YYYY-MM-DDTHH:MM:SS[.f[f[f]]]Z` to milliseconds since 1970.
-fn parse_rfc_3339(text: &str) -> Option<u64> {
-    let (date, time) = text.strip_suffix('Z')?.split_once('T')?;
-    let (clock, fraction) = time.split_once('.').unwrap_or((time, "0"));
-    let [day, month, year] = numbers(date.rsplitn(3, '-'), [2..=2, 2..=2, 4..=9])?;
-    let [second, minute, hour] = numbers(clock.rsplitn(3, ':'), [2..=2, 2..=2, 2..=2])?;
-    let parts = number(fraction, 1..=3)?;
-    if hour > 23 || minute > 59 || second > 59 {
-        return None;
-    }
-    let days = days_from_civil(year, month, day)?;
-    let seconds = (hour * 60 + minute) * 60 + second;
-    let ms = parts * [1, 100, 10, 1][fraction.len()];
-    days.checked_mul(86_400_000)?.checked_add(seconds * 1_000 + ms)
-}
-
-/// Parses exactly `N` numbers with the given digit counts.
-fn numbers<'t, const N: usize>(
-    mut parts: impl Iterator<Item = &'t str>,
-    lens: [RangeInclusive<usize>; N],
-) -> Option<[u64; N]> {
-    let mut found = [0; N];
-    for (field, len) in found.iter_mut().zip(lens) {
-        *field = number(parts.next()?, len)?;
-    }
-    parts.next().is_none().then_some(found)
-}
-
-/// Reads a decimal number whose count of digits is within `len`.
-fn number(digits: &str, len: RangeInclusive<usize>) -> Option<u64> {
-    if !len.contains(&digits.len()) || !digits.bytes().all(|byte| byte.is_ascii_digit()) {
-        return None;
-    }
-    digits.parse().ok()
-}
-
 #[cfg(test)]
 mod tests {
     use super::*;
@@ -190,6 +136,8 @@ mod tests {
         assert_eq!(Wall(0).to_string(), "1970-01-01T00:00:00.000Z");
         assert_eq!(Wall(951_827_696_789).to_string(), "2000-02-29T12:34:56.789Z");
         assert_eq!(Wall(1_795_230_000_000).to_string(), "2026-11-21T03:00:00.000Z");
+        assert_eq!(Wall(253_402_300_799_999).to_string(), "9999-12-31T23:59:59.999Z");
+        assert_eq!(Wall(u64::MAX).to_string(), "584556019-04-03T14:25:51.615Z");
     }
 
     #[test]

@@ -85,6 +85,7 @@ const ALLOWED: &[(&str, &[&str])] = &[
             "data-encoding",
             "ed25519-dalek",
             "hkdf",
+            "jiff",
             "minicbor",
             "serde",
             "serde_json",

@@ -309,7 +309,7 @@ mod tests {
     fn timestamps_from_other_programs_are_accepted() {
         let log = read(&[
             r#"{"at":"2026-11-21T03:00:00.000000+00:00","event":"join","agent":"a"}"#,
-            r#"{"at":"2026-11-21 04:00:10 +0100 CET","event":"join","agent":"b"}"#,
+            r#"{"at":"2026-11-21 04:00:10+01:00","event":"join","agent":"b"}"#,
             r#"{"at":1795230020000,"event":" JOIN","agent":"c"},"#,
             "# a comment",
         ]);
@@ -322,7 +322,7 @@ mod tests {
         let good = r#"{"at":100,"event":"join","agent":"a"}"#;
         let cases = [
             ("{}", "missing field"),
-            (r#"{"at":"01/02/2026","event":"leave","agent":"a"}"#, "ambiguous"),
+            (r#"{"at":"01/02/2026","event":"leave","agent":"a"}"#, "such as 2026-11-21"),
             (r#"{"at":"2026-11-21 03:00","event":"leave","agent":"a"}"#, "time zone"),
             ("[{}]", "JSON array"),
             ("{}\r{}", "carriage return"),

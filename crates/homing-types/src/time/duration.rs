@@ -1,4 +1,7 @@
 //! The parser for durations in flags, settings and files.
+//!
+//! jiff has no single parser for the documented forms. Its `SignedDuration` rejects days, its
+//! `Span` gives a year no fixed length, and both reject `1.5d` and a bare number of seconds.
 
 use std::time::Duration;
 
@@ -129,7 +132,7 @@ fn split_number(text: &str) -> (&str, &str) {
 }
 
 /// Splits off the longest matching prefix and skips the white space after it.
-pub(super) fn split_while(text: &str, matches: impl Fn(char) -> bool) -> (&str, &str) {
+fn split_while(text: &str, matches: impl Fn(char) -> bool) -> (&str, &str) {
     let (head, rest) = text.split_at(text.find(|c| !matches(c)).unwrap_or(text.len()));
     (head, rest.trim_start())
 }

@@ -52,13 +52,10 @@ fn common_timestamp_notations_are_accepted() {
         "2026-11-21 08:30:00+05:30",
         "2026-11-20T19:00:00,000000000-08:00",
         "2026-11-21T04:00+01:00[Europe/Berlin]",
-        "2026-11-21 11:00:00.0001 +0800 CST m=+0.000012",
-        "2026-11-21 06:00:00 +0300 +03",
+        "2026-11-21 06:00:00+03",
+        "2026-11-21t03:00:00z",
         "20261121T030000Z",
-        "Sat Nov 21 2026 04:00:00 GMT+0100 (Central European Standard Time)",
-        "Sat, 21 Nov 2026 03:00:00 GMT",
-        "Sat Nov 21 04:00:00 CET 2026",
-        "Fri 20 Nov 2026 10:00:00 PM EST",
+        "@1795230000",
         "1795230000.0",
         "1795230000000",
         "1795230000000000000",
@@ -67,14 +64,10 @@ fn common_timestamp_notations_are_accepted() {
         assert_eq!(timestamp(text), Ok((Wall(1_795_230_000_000), true)), "{text}");
     }
     let without_zone = [
-        ("2026/11/21 03:00:00", "2026-11-21T03:00:00Z"),
+        ("2026-11-21", "2026-11-21T00:00:00Z"),
+        (" 2026-11-21 03:00\r\n", "2026-11-21T03:00:00Z"),
         ("2026-11-21 03:00:00,25", "2026-11-21T03:00:00.250Z"),
-        ("11/21/2026, 12:05:00\u{202f}AM", "2026-11-21T00:05:00Z"),
-        ("21/11/2026 12:05 pm", "2026-11-21T12:05:00Z"),
-        ("01.02.2026 3:00", "2026-02-01T03:00:00Z"),
-        ("2/2/2026", "2026-02-02T00:00:00Z"),
-        ("1-Feb-2026", "2026-02-01T00:00:00Z"),
-        ("June 5, 2026", "2026-06-05T00:00:00Z"),
+        ("9999-12-31T23:59:59", "9999-12-31T23:59:59Z"),
     ];
     for (text, expected) in without_zone {
         assert_eq!(timestamp(text), Ok((expected.parse().unwrap(), false)), "{text}");
@@ -85,9 +78,10 @@ fn common_timestamp_notations_are_accepted() {
 fn invalid_timestamps_report_the_cause() {
     let cases = [
         (TimestampError::Format, "|yesterday|03:00|11/21/26|46347.125|2026-11-21T03:00:00 0100"),
-        (TimestampError::Range, "2026-02-30|2026-11-21 24:00|1969-12-31|2026-11-21 13:00 pm"),
-        (TimestampError::AmbiguousDate, "01/02/2026 03:00|1-2-2026"),
-        (TimestampError::Zone, "2026-11-21 03:00 IST|2026-11-21T03:00+25|2026-11-21 3:00 (CET)"),
+        (TimestampError::Format, "2026-02-30|2026-11-21 24:00|2026-11-21 03:00 IST"),
+        (TimestampError::Format, "01/02/2026|21.11.2026|Sat Nov 21 2026 04:00:00 GMT+0100"),
+        (TimestampError::Range, "1969-12-31|1970-01-01T00:00+01:00|9999-12-31T23:00-02:00"),
+        (TimestampError::Zone, "2026-11-21T03:00[Europe/Berlin]"),
     ];
     for (error, texts) in cases {
         for text in texts.split('|') {
