@@ -36,7 +36,7 @@ pub fn plain(bytes: &[u8]) -> Zeroizing<String> {
         });
         rest = &rest[escape.map_or(next.len_utf8(), |(escape, _)| escape.len())..];
         match escape.map_or(next, |(_, meant)| *meant) {
-            '\\' | '\u{ad}' | '\u{200b}'..='\u{200f}' | '\u{feff}' => {}
+            '\0' | '\\' | '\u{ad}' | '\u{200b}'..='\u{200f}' | '\u{feff}' => {}
             '\u{2018}'..='\u{201f}' | '«' | '»' => plain.push('"'),
             '\r' | '\u{2028}' => plain.push('\n'),
             other => plain.push(other),

@@ -5,71 +5,51 @@
 
 use std::borrow::Cow;
 
-/// The decoded byte-order mark.
-const MARK: char = '\u{feff}';
-/// Number of bytes inspected to detect UTF-16 without a byte-order mark.
-const LOOKED_AT_BYTES: usize = 64;
+use encoding_rs::{Encoding, UTF_8};
 
 /// Decodes a text file and strips its byte-order mark.
 ///
 /// # Errors
-/// Returns [`EncodingError`] with the likely encoding if it is unsupported.
+/// Returns [`EncodingError`] if the file is damaged or has another encoding.
 pub fn decode(bytes: &[u8]) -> Result<Cow<'_, str>, EncodingError> {
-    match bytes {
-        [0xff, 0xfe, 0, 0, ..] | [0, 0, 0xfe, 0xff, ..] => Err(EncodingError::Utf32),
-        [0xff, 0xfe, rest @ ..] => utf_16(rest, u16::from_le_bytes).map(Cow::Owned),
-        [0xfe, 0xff, rest @ ..] => utf_16(rest, u16::from_be_bytes).map(Cow::Owned),
-        _ if is_unmarked_utf_16(bytes) => Err(EncodingError::Unmarked),
-        _ => utf_8(bytes).map(Cow::Borrowed),
+    // These would decode without an error, to a text in which every other character is a zero.
+    if matches!(bytes, [0, ..] | [_, 0, ..] | [0xff, 0xfe, 0, 0, ..]) {
+        return Err(EncodingError::Zeros);
     }
-}
 
-/// Returns whether a file is UTF-16 and so must be decoded before it is split into lines.
-#[must_use]
-pub fn is_utf_16(head: &[u8]) -> bool {
-    head.starts_with(&[0xff, 0xfe]) || head.starts_with(&[0xfe, 0xff]) || is_unmarked_utf_16(head)
-}
-
-fn utf_8(bytes: &[u8]) -> Result<&str, EncodingError> {
-    match std::str::from_utf8(bytes) {
-        Ok(text) => Ok(text.trim_prefix(MARK)),
-        Err(error) => {
-            let (before, rest) = bytes.split_at(error.valid_up_to());
+    let (encoding, mark_len) = Encoding::for_bom(bytes).unwrap_or((UTF_8, 0));
+    match encoding.decode_without_bom_handling_and_without_replacement(&bytes[mark_len..]) {
+        Some(text) => Ok(text),
+        None if encoding == UTF_8 => {
+            let (before, rest) = bytes.split_at(Encoding::utf8_valid_up_to(bytes));
             let line = 1 + before.iter().filter(|b| **b == b'\n').count();
             Err(EncodingError::Other { line, byte: rest.first().copied().unwrap_or_default() })
         }
+        None => Err(EncodingError::Damaged),
     }
 }
 
-fn utf_16(bytes: &[u8], unit: fn([u8; 2]) -> u16) -> Result<String, EncodingError> {
-    let (pairs, rest) = bytes.as_chunks::<2>();
-    if !rest.is_empty() {
-        return Err(EncodingError::Damaged);
-    }
-    char::decode_utf16(pairs.iter().map(|pair| unit(*pair)))
-        .collect::<Result<_, _>>()
-        .map_err(|_| EncodingError::Damaged)
+/// Decodes a file whose comments may be in a legacy encoding. Invalid bytes become U+FFFD.
+#[must_use]
+pub fn decode_lossy(bytes: &[u8]) -> Cow<'_, str> {
+    UTF_8.decode(bytes).0
 }
 
-/// Detects UTF-16 by the zero in every second byte of Latin text; UTF-8 text has no zeros.
-fn is_unmarked_utf_16(bytes: &[u8]) -> bool {
-    let (pairs, _) = bytes[..bytes.len().min(LOOKED_AT_BYTES)].as_chunks::<2>();
-    let zeros = |at: usize| pairs.iter().filter(|pair| pair[at] == 0 && pair[1 - at] != 0).count();
-    !pairs.is_empty() && zeros(0).max(zeros(1)) * 2 > pairs.len()
+/// Returns whether a file starts with a byte-order mark.
+#[must_use]
+pub fn has_mark(bytes: &[u8]) -> bool {
+    Encoding::for_bom(bytes).is_some()
 }
 
 /// An error decoding a text file.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum EncodingError {
-    /// The file is UTF-16 without a byte-order mark.
-    #[error("it is UTF-16 without a byte-order mark, not UTF-8")]
-    Unmarked,
+    /// The first character of the file contains a zero byte.
+    #[error("it has zero bytes, as in UTF-16 without a byte-order mark, UTF-32 or a binary file")]
+    Zeros,
     /// The file contains an incomplete UTF-16 character.
     #[error("it contains invalid UTF-16")]
     Damaged,
-    /// The file is UTF-32.
-    #[error("it is UTF-32, not UTF-8")]
-    Utf32,
     /// The file is binary or uses a legacy encoding.
     #[error(
         "it is not UTF-8: line {line} has the byte 0x{byte:02x}, as in Latin-1 or Windows-1252"
@@ -98,6 +78,7 @@ mod tests {
             let big = saved_as_utf_16(&marked, u16::to_be_bytes);
             for bytes in [text.as_bytes(), marked.as_bytes(), &little, &big] {
                 assert_eq!(decode(bytes).as_deref(), Ok(text), "{bytes:02x?}");
+                assert_eq!(decode_lossy(bytes), text, "{bytes:02x?}");
             }
         }
     }
@@ -107,9 +88,9 @@ mod tests {
         let latin = b"a = 1\nname = \"pl\xe4nner\"\n";
         assert_eq!(decode(latin), Err(EncodingError::Other { line: 2, byte: 0xe4 }));
         let unmarked = saved_as_utf_16("name = 1", u16::to_le_bytes);
-        assert_eq!(decode(&unmarked), Err(EncodingError::Unmarked));
+        assert_eq!(decode(&unmarked), Err(EncodingError::Zeros));
         assert_eq!(decode(b"\xff\xfea\0b"), Err(EncodingError::Damaged));
         assert_eq!(decode(b"\xff\xfe\x3d\xd8"), Err(EncodingError::Damaged), "half an emoji");
-        assert_eq!(decode(b"\xff\xfe\0\0a\0\0\0"), Err(EncodingError::Utf32));
+        assert_eq!(decode(b"\xff\xfe\0\0a\0\0\0"), Err(EncodingError::Zeros));
     }
 }

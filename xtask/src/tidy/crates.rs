@@ -84,6 +84,7 @@ const ALLOWED: &[(&str, &[&str])] = &[
         &[
             "data-encoding",
             "ed25519-dalek",
+            "encoding_rs",
             "hkdf",
             "jiff",
             "minicbor",

@@ -88,7 +88,7 @@ impl Card {
         if bytes.len() > CARD_BYTES_MAX {
             return Err(CardError::TooLong { len: bytes.len(), max: CARD_BYTES_MAX });
         }
-        if bytes.starts_with("\u{feff}".as_bytes()) || homing_types::text::is_utf_16(bytes) {
+        if homing_types::text::has_mark(bytes) {
             let why = "a published card must be UTF-8 without a byte-order mark".to_owned();
             return Err(CardError::Json { why, line: 1, column: 1 });
         }

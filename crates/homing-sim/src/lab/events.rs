@@ -213,7 +213,9 @@ impl EventLog {
             return Err(LogError::TooLong { path: path.to_owned() });
         }
         let mut file = BufReader::new(file);
-        let lines: Box<dyn BufRead> = if text::is_utf_16(file.fill_buf().map_err(unreadable)?) {
+        // Plain UTF-8 is streamed, because a log can be large.
+        let head = file.fill_buf().map_err(unreadable)?;
+        let lines: Box<dyn BufRead> = if text::has_mark(head) || head.contains(&0) {
             Box::new(Cursor::new(whole(file).map_err(unreadable)?))
         } else {
             Box::new(file)
@@ -225,7 +227,7 @@ impl EventLog {
                 return Err(LogError::TooLong { path: path.to_owned() });
             }
             let text = text.map_err(|_| at("not UTF-8: save the log as UTF-8".to_owned()))?;
-            // Strip the byte-order mark.
+            // Logs that were joined with `cat` keep their byte-order marks.
             let text = text.trim_prefix('\u{feff}');
             reader.take(text).map_err(at)?;
         }

@@ -36,7 +36,7 @@ pub(super) enum SyntaxError {
 
 pub(super) fn parse(bytes: &[u8]) -> Result<SecretHeaders, SyntaxError> {
     // A comment may be in any code page.
-    let text = homing_types::text::decode(bytes).unwrap_or_else(|_| String::from_utf8_lossy(bytes));
+    let text = homing_types::text::decode_lossy(bytes);
     let text = text.replace("\r\n", "\n");
     let mut headers = HeaderMap::new();
     for (number, line) in (1..).zip(text.split(['\n', '\r'])) {
