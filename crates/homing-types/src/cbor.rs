@@ -7,7 +7,8 @@
 //!
 //! Maps have unsigned integer keys. Unknown keys are skipped.
 
-use minicbor::{Decode, Encode};
+use minicbor::decode::Error as DecodeError;
+use minicbor::{Decode, Decoder, Encode};
 
 use crate::limits::{CBOR_DEPTH_MAX, CBOR_ITEMS_MAX};
 
@@ -27,6 +28,40 @@ pub fn decode<'b, T: Decode<'b, ()>>(bytes: &'b [u8], bytes_max: usize) -> Resul
     }
     check_deterministic(bytes)?;
     minicbor::decode(bytes).map_err(|e| CborError::Shape(e.to_string()))
+}
+
+/// Decodes an array of fields with `read`, which is told how many there are.
+///
+/// # Errors
+/// Fails if `read` fails, or does not stop exactly at the end of the array.
+pub fn fields<'b, T>(
+    d: &mut Decoder<'b>,
+    read: impl FnOnce(&mut Decoder<'b>, u64) -> Result<T, DecodeError>,
+) -> Result<T, DecodeError> {
+    let mut end = d.clone();
+    end.skip()?;
+
+    let count = d.array()?.ok_or_else(|| DecodeError::message("definite length expected"))?;
+    let value = read(d, count)?;
+    if d.position() != end.position() {
+        return Err(DecodeError::message("wrong field count"));
+    }
+    Ok(value)
+}
+
+/// Decodes a list of at most `max` elements, each with `read`.
+///
+/// # Errors
+/// Fails if `read` fails. A list that is too long is refused before any element is read.
+pub fn list<'b, T>(
+    d: &mut Decoder<'b>,
+    max: usize,
+    mut read: impl FnMut(&mut Decoder<'b>) -> Result<T, DecodeError>,
+) -> Result<Vec<T>, DecodeError> {
+    match d.array()? {
+        Some(len) if len <= max as u64 => (0..len).map(|_| read(d)).collect(),
+        _ => Err(DecodeError::message("list too long")),
+    }
 }
 
 /// An error decoding CBOR.

@@ -109,6 +109,27 @@ fn lists_longer_than_their_bounds_are_refused() {
     assert!(decode(&encode(&request(1, Body::Offer { digests: vec![1; 65] }))).is_err());
 }
 
+#[test]
+fn a_leaf_and_a_relay_survive_the_round_trip() {
+    let leaf = Some(crate::cluster::Leaf { depth: 30, members: 300 });
+    let contacts = vec![behind_relay(1), contact(2)];
+    for body in [
+        Body::Exchange { known: vec![1], fresh: contacts.clone(), session_s: 60, leaf },
+        Body::Siblings { contacts, suspected: vec![9], session_s: 60, leaf },
+    ] {
+        let message = request(1, body);
+        let bytes = encode(&message);
+        assert_eq!(decode(&bytes).as_ref(), Ok(&message));
+        assert_eq!(message.wire_len::<Record>(), bytes.len());
+    }
+}
+
+#[test]
+fn a_field_outside_its_array_is_refused() {
+    // `[2, true, [14], 5]` has the items of `[2, true, [14, 5]]`, in the same order.
+    assert!(decode(&[0x84, 0x02, 0xf5, 0x81, 0x0e, 0x05]).is_err());
+}
+
 proptest! {
     #[test]
     fn perturbed_bytes_never_panic(which in 0..14usize, at_byte in any::<prop::sample::Index>(), bits in 1..=255u8) {
