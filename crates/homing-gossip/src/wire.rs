@@ -8,6 +8,9 @@
 //! 4 Records [carried…]  5 Prune               6 Ranges salt cut depth [range…]
 //! ```
 //! The specification is `spec/09-gossip.md`.
+//!
+//! Each array is written as a tuple. minicbor's derive does not fit, because it cannot pack items
+//! into a byte string or tell ranges apart by their length, and it accepts surplus fields.
 
 use std::sync::Arc;
 
@@ -16,9 +19,10 @@ use homing_types::limits::{
     CERTIFIED_RECORD_BYTES_MAX, MESSAGE_BYTES_MAX, RECORDS_PER_MESSAGE_MAX,
 };
 use homing_types::{Seq, Wall};
+use minicbor::bytes::{ByteSlice, ByteVec};
 use minicbor::decode::{Decoder, Error as DecodeError};
 use minicbor::encode::{Encoder, Error as EncodeError, Write};
-use minicbor::{Decode, Encode};
+use minicbor::{Decode, Encode, len};
 
 use super::limits::{ITEMS_MAX, PULL_MAX, RANGES_MAX};
 use super::message::{ITEM_BYTES, Item, Message, Range, RangeBody, Ranges, RecordInTransit};
@@ -26,6 +30,7 @@ use super::value::Value;
 
 /// A message between real nodes.
 pub type WireMessage = Message<Arc<[u8]>>;
+type RealRecord = RecordInTransit<Arc<[u8]>>;
 type EncodeResult<W> = Result<(), EncodeError<<W as Write>::Error>>;
 
 /// Encodes a message.
@@ -44,96 +49,73 @@ pub fn decode(bytes: &[u8]) -> Result<WireMessage, CborError> {
 
 impl<C> Encode<C> for WireMessage {
     fn encode<W: Write>(&self, e: &mut Encoder<W>, _: &mut C) -> EncodeResult<W> {
-        match self {
-            Message::Push(list) => encode_carried(e.array(2)?.u8(1)?, list),
-            Message::Have { sync, items } => {
-                e.array(3)?.u8(2)?.bool(*sync)?.bytes(&item_bytes(items))?.ok()
-            }
+        let written = match self {
+            Message::Push(records) => e.encode((1, records)),
+            Message::Have { sync, items } => e.encode((2, sync, item_bytes(items))),
             Message::Pull { graft, prefixes } => {
                 let bytes: Vec<u8> = prefixes.iter().flat_map(|p| p.to_be_bytes()).collect();
-                e.array(3)?.u8(3)?.bool(*graft)?.bytes(&bytes)?.ok()
+                e.encode((3, graft, ByteVec::from(bytes)))
             }
-            Message::Records(list) => encode_carried(e.array(2)?.u8(4)?, list),
-            Message::Prune => e.array(1)?.u8(5)?.ok(),
-            Message::Ranges(Ranges { salt, cut, depth, ranges }) => {
-                e.array(5)?.u8(6)?.u64(*salt)?.u64(cut.0)?.u8(*depth)?;
-                e.array(ranges.len() as u64)?;
-                ranges.iter().try_for_each(|range| encode_range(e, range))
-            }
-        }
+            Message::Records(records) => e.encode((4, records)),
+            Message::Prune => e.encode((5,)),
+            Message::Ranges(step) => e.encode((6, step.salt, step.cut, step.depth, &step.ranges)),
+        };
+        written?.ok()
     }
 }
 
-fn encode_carried<W: Write>(
-    e: &mut Encoder<W>,
-    list: &[RecordInTransit<Arc<[u8]>>],
-) -> EncodeResult<W> {
-    e.array(list.len() as u64)?;
-    list.iter().try_for_each(|c| e.array(2)?.u8(c.hops)?.bytes(&c.wire)?.ok())
-}
-
-fn encode_range<W: Write>(e: &mut Encoder<W>, range: &Range) -> EncodeResult<W> {
-    match &range.body {
-        RangeBody::Summary { count, fingerprint } => {
-            e.array(4)?.u64(range.from)?.u64(range.to)?.u32(*count)?.u64(*fingerprint)?.ok()
-        }
-        RangeBody::List(items) => {
-            e.array(3)?.u64(range.from)?.u64(range.to)?.bytes(&item_bytes(items))?.ok()
-        }
+impl<C> Encode<C> for RealRecord {
+    fn encode<W: Write>(&self, e: &mut Encoder<W>, _: &mut C) -> EncodeResult<W> {
+        e.encode((self.hops, <&ByteSlice>::from(&self.wire[..])))?.ok()
     }
 }
 
-fn item_bytes(items: &[Item]) -> Vec<u8> {
+impl<C> Encode<C> for Range {
+    fn encode<W: Write>(&self, e: &mut Encoder<W>, _: &mut C) -> EncodeResult<W> {
+        let Self { from, to, body } = self;
+        let written = match body {
+            RangeBody::Summary { count, fingerprint } => e.encode((from, to, count, fingerprint)),
+            RangeBody::List(items) => e.encode((from, to, item_bytes(items))),
+        };
+        written?.ok()
+    }
+}
+
+fn item_bytes(items: &[Item]) -> ByteVec {
     let mut bytes = Vec::with_capacity(items.len() * ITEM_BYTES);
     for item in items {
         bytes.extend(item.prefix.to_be_bytes());
         bytes.extend(item.sequence.0.to_be_bytes());
         bytes.extend(item.mark.to_be_bytes());
     }
-    bytes
+    bytes.into()
 }
 
 impl<'b, C> Decode<'b, C> for WireMessage {
     fn decode(d: &mut Decoder<'b>, _: &mut C) -> Result<Self, DecodeError> {
-        let fields = d.array()?.ok_or_else(|| DecodeError::message("definite length expected"))?;
-        let number = d.u8()?;
-        let (message, expected) = match number {
-            1 => (Message::Push(decode_carried(d)?), 2),
-            2 => (Message::Have { sync: d.bool()?, items: decode_items(d, ITEMS_MAX)? }, 3),
-            3 => (Message::Pull { graft: d.bool()?, prefixes: decode_prefixes(d)? }, 3),
-            4 => (Message::Records(decode_carried(d)?), 2),
-            5 => (Message::Prune, 1),
-            6 => (Message::Ranges(decode_ranges(d)?), 5),
-            _ => return Err(DecodeError::message("unknown gossip message")),
-        };
-        if fields == expected {
-            Ok(message)
-        } else {
-            Err(DecodeError::message("wrong field count"))
-        }
+        cbor::fields(d, |d, _| decode_message(d))
     }
 }
 
-fn bounded_array(d: &mut Decoder<'_>, max: usize) -> Result<u64, DecodeError> {
-    match d.array()? {
-        Some(len) if len <= max as u64 => Ok(len),
-        _ => Err(DecodeError::message("list too long")),
-    }
+fn decode_message(d: &mut Decoder<'_>) -> Result<WireMessage, DecodeError> {
+    Ok(match d.u8()? {
+        1 => Message::Push(cbor::list(d, RECORDS_PER_MESSAGE_MAX, decode_carried)?),
+        2 => Message::Have { sync: d.bool()?, items: decode_items(d, ITEMS_MAX)? },
+        3 => Message::Pull { graft: d.bool()?, prefixes: decode_prefixes(d)? },
+        4 => Message::Records(cbor::list(d, RECORDS_PER_MESSAGE_MAX, decode_carried)?),
+        5 => Message::Prune,
+        6 => Message::Ranges(decode_ranges(d)?),
+        _ => return Err(DecodeError::message("unknown gossip message")),
+    })
 }
 
-fn decode_carried(d: &mut Decoder<'_>) -> Result<Vec<RecordInTransit<Arc<[u8]>>>, DecodeError> {
-    (0..bounded_array(d, RECORDS_PER_MESSAGE_MAX)?)
-        .map(|_| {
-            if d.array()? != Some(2) {
-                return Err(DecodeError::message("wrong field count"));
-            }
-            let (hops, bytes) = (d.u8()?, d.bytes()?);
-            match bytes.len() {
-                1..=CERTIFIED_RECORD_BYTES_MAX => Ok(RecordInTransit { hops, wire: bytes.into() }),
-                _ => Err(DecodeError::message("a record must have 1 to 1600 bytes")),
-            }
-        })
-        .collect()
+fn decode_carried(d: &mut Decoder<'_>) -> Result<RealRecord, DecodeError> {
+    let (hops, bytes): (u8, &ByteSlice) = d.decode()?;
+    let bytes: &[u8] = bytes;
+    match bytes.len() {
+        1..=CERTIFIED_RECORD_BYTES_MAX => Ok(RecordInTransit { hops, wire: bytes.into() }),
+        _ => Err(DecodeError::message("a record must have 1 to 1600 bytes")),
+    }
 }
 
 fn decode_items(d: &mut Decoder<'_>, max: usize) -> Result<Vec<Item>, DecodeError> {
@@ -160,15 +142,12 @@ fn decode_prefixes(d: &mut Decoder<'_>) -> Result<Vec<u64>, DecodeError> {
 
 fn decode_ranges(d: &mut Decoder<'_>) -> Result<Ranges, DecodeError> {
     let (salt, cut, depth) = (d.u64()?, Wall(d.u64()?), d.u8()?);
-    let len = bounded_array(d, RANGES_MAX)?;
     let mut items_left = ITEMS_MAX;
-    let mut ranges: Vec<Range> = Vec::new();
-    for _ in 0..len {
-        let range = decode_range(d, &mut items_left)?;
-        if range.from > range.to || ranges.last().is_some_and(|before| before.to >= range.from) {
-            return Err(DecodeError::message("ranges must be sorted and disjoint"));
-        }
-        ranges.push(range);
+    let ranges = cbor::list(d, RANGES_MAX, |d| decode_range(d, &mut items_left))?;
+
+    let is_reversed = ranges.iter().any(|range| range.from > range.to);
+    if is_reversed || ranges.windows(2).any(|pair| pair[0].to >= pair[1].from) {
+        return Err(DecodeError::message("ranges must be sorted and disjoint"));
     }
     Ok(Ranges { salt, cut, depth, ranges })
 }
@@ -190,38 +169,26 @@ fn decode_range(d: &mut Decoder<'_>, items_left: &mut usize) -> Result<Range, De
 
 // ---- lengths, for accounting without encoding
 
-fn head_len(n: u64) -> usize {
-    match n {
-        0..=23 => 1,
-        24..=0xff => 2,
-        0x100..=0xffff => 3,
-        0x1_0000..=0xffff_ffff => 5,
-        _ => 9,
-    }
-}
-
-fn bytes_len(len: usize) -> usize {
-    head_len(len as u64) + len
+fn bytes_len(count: usize) -> usize {
+    len(count) + count
 }
 
 /// Returns the encoded size of a record within a message.
 pub(super) fn carried_len<V: Value>(carried: &RecordInTransit<V::Wire>) -> usize {
-    1 + head_len(u64::from(carried.hops)) + bytes_len(V::wire_len(&carried.wire))
+    1 + len(carried.hops) + bytes_len(V::wire_len(&carried.wire))
 }
 
 /// Returns the encoded size of a message.
 pub(super) fn message_len<V: Value>(message: &Message<V::Wire>) -> usize {
     let carried = |list: &[RecordInTransit<V::Wire>]| {
-        head_len(list.len() as u64) + list.iter().map(carried_len::<V>).sum::<usize>()
+        len(list.len()) + list.iter().map(carried_len::<V>).sum::<usize>()
     };
     let range = |r: &Range| {
         let body = match &r.body {
-            RangeBody::Summary { count, fingerprint } => {
-                head_len(u64::from(*count)) + head_len(*fingerprint)
-            }
+            RangeBody::Summary { count, fingerprint } => len(count) + len(fingerprint),
             RangeBody::List(items) => bytes_len(items.len() * ITEM_BYTES),
         };
-        1 + head_len(r.from) + head_len(r.to) + body
+        1 + len(r.from) + len(r.to) + body
     };
     let fields = match message {
         Message::Push(list) | Message::Records(list) => carried(list),
@@ -229,8 +196,8 @@ pub(super) fn message_len<V: Value>(message: &Message<V::Wire>) -> usize {
         Message::Pull { prefixes, .. } => 1 + bytes_len(prefixes.len() * 8),
         Message::Prune => 0,
         Message::Ranges(Ranges { salt, cut, depth, ranges }) => {
-            let head = head_len(*salt) + head_len(cut.0) + head_len(u64::from(*depth));
-            head + head_len(ranges.len() as u64) + ranges.iter().map(range).sum::<usize>()
+            let head = len(salt) + len(cut.0) + len(depth);
+            head + len(ranges.len()) + ranges.iter().map(range).sum::<usize>()
         }
     };
     2 + fields
