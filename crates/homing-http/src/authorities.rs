@@ -3,6 +3,10 @@
 //!
 //! The files are first read when a certificate needs them, so a node with pinned relays never pays
 //! for them. They are read again after a failure, so installing an authority needs no restart.
+//!
+//! rustls-native-certs reads the files. rustls-platform-verifier is not used: on Linux it lets these
+//! variables replace the system's authorities, takes them only from the environment and not from an
+//! earlier start, and reads the files once.
 
 use std::path::{Path, PathBuf};
 use std::sync::Arc;

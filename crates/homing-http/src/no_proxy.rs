@@ -4,6 +4,9 @@
 //! covers its subdomains, whatever its case and its leading or trailing dot. An address or range
 //! covers hosts that are given as addresses; names are not resolved. As in Go, `*.NAME` and
 //! `HOST:PORT` also work. Other entries match nothing.
+//!
+//! hyper-util's matcher is not used, because it splits only at commas, and knows neither `*.NAME`
+//! nor `HOST:PORT`.
 
 use std::net::IpAddr;
 

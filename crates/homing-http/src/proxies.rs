@@ -1,4 +1,7 @@
 //! Chooses the proxy for a host.
+//!
+//! hyper-util's matcher is not used. It takes a value that it cannot parse for no proxy at all, and
+//! does not say which variable it chose, which our errors name.
 
 use crate::no_proxy::NoProxy;
 use crate::proxy::{Proxy, ProxyUrlError};

@@ -1,6 +1,9 @@
 //! Opens a connection, directly or through an HTTP proxy.
 //!
 //! Tunnels use `CONNECT` (RFC 9110 §9.3.6) and Basic authentication (RFC 7617).
+//!
+//! hyper-util's `Tunnel` is not used. It discards the bytes that arrive with the proxy's response,
+//! such as an SSH server's greeting, and it does not report the status of a refusal.
 
 use std::sync::Arc;
 use std::{fmt, io};

@@ -8,6 +8,9 @@
 //! It uses `hyper` and `rustls` directly, because a higher-level client would add name resolution,
 //! redirects, cookies and decompression, all of which would have to be disabled. A proxy is given
 //! the checked address rather than the name, and is used only for HTTPS.
+//!
+//! [`homing_http::client`] does not fit either: a stranger's server needs tighter limits on the
+//! head, and its connection must end as soon as the fetch is dropped.
 
 use std::io;
 use std::net::{IpAddr, SocketAddr};
