@@ -145,23 +145,3 @@ func TestAnHTTPListenerGetsOnlyTheRequestsThatItsRulesAllow(t *testing.T) {
 	serve("second")
 	await("/v1/a", "200 OK second")
 }
-
-func TestAnOlderDaemonIsNotAskedToGrantWhatItWouldIgnore(t *testing.T) {
-	t.Parallel()
-	ctx, me := within(t), homingtest.New(t, "worker").Agent("worker").Client
-	homing.WrapAPI(me, func(next http.RoundTripper) http.RoundTripper {
-		return roundTripper(func(request *http.Request) (*http.Response, error) {
-			equal(t, request.Method, http.MethodGet)
-			request.URL.Path = "/v1/unknown"
-			return next.RoundTrip(request)
-		})
-	})
-	limits := []homing.ServiceLimits{{Service: "mcp", Tools: []string{"search"}}}
-	for _, err := range []error{
-		errorOf(me.Handshake(ctx, homing.HandshakeRequest{Peer: "planner", Limits: limits})),
-		errorOf(me.Approve(ctx, homing.ApproveRequest{Peer: "planner", Limits: limits})),
-		errorOf(me.Approve(ctx, homing.ApproveRequest{Peer: "planner", Require: "tdx"})),
-	} {
-		wantError(t, err, homing.ErrVersionIncompatible)
-	}
-}

@@ -4,7 +4,7 @@ import "context"
 
 // Share creates a line with which one agent outside the fleet can borrow a service.
 func (c *Client) Share(ctx context.Context, request ShareRequest) (NewShare, error) {
-	if err := c.checkLimits(ctx, request.Limits); err != nil {
+	if err := checkLimits(request.Limits); err != nil {
 		return NewShare{}, err
 	}
 	return post[NewShare](ctx, c, "/v1/shares", request)

@@ -2,7 +2,6 @@ package homing
 
 import (
 	"context"
-	"net/http"
 	"net/url"
 )
 
@@ -12,7 +11,7 @@ import (
 // The peer may use the same services here, unless Offer names others or "none". The result's Opens
 // lists them. A renewal repeats the old terms.
 func (c *Client) Handshake(ctx context.Context, request HandshakeRequest) (TrustChange, error) {
-	if err := c.checkLimits(ctx, request.Limits); err != nil {
+	if err := checkLimits(request.Limits); err != nil {
 		return TrustChange{}, err
 	}
 	return post[TrustChange](ctx, c, "/v1/handshake", request)
@@ -32,13 +31,8 @@ func (c *Client) Pending(ctx context.Context) (Pending, error) {
 // With Limits, the peer may use only those services and Services. A service keeps its limits until
 // new ones replace them, and an empty slice that is not nil removes them all.
 func (c *Client) Approve(ctx context.Context, request ApproveRequest) (TrustChange, error) {
-	if err := c.checkLimits(ctx, request.Limits); err != nil {
+	if err := checkLimits(request.Limits); err != nil {
 		return TrustChange{}, err
-	}
-	if request.Require != "" {
-		if err := c.checkSupport(ctx, "requirements", "/v1/attestation"); err != nil {
-			return TrustChange{}, err
-		}
 	}
 	return post[TrustChange](ctx, c, "/v1/approve", request)
 }
@@ -70,10 +64,7 @@ func (c *Client) TrustShow(ctx context.Context, peer string) (TrustShow, error) 
 }
 
 // checkLimits fails if a grant with these limits would allow more than it seems to.
-func (c *Client) checkLimits(ctx context.Context, limits []ServiceLimits) error {
-	if len(limits) == 0 {
-		return nil
-	}
+func checkLimits(limits []ServiceLimits) error {
 	for _, entry := range limits {
 		for _, list := range [][]string{entry.Tools, entry.Methods, entry.Paths} {
 			if list != nil && len(list) == 0 {
@@ -82,17 +73,5 @@ func (c *Client) checkLimits(ctx context.Context, limits []ServiceLimits) error 
 			}
 		}
 	}
-	// Limits came with the call log.
-	return c.checkSupport(ctx, "limits", "/v1/calls?limit=1")
-}
-
-// checkSupport fails if the daemon lacks the operation at path, and so might ignore a feature.
-func (c *Client) checkSupport(ctx context.Context, feature, path string) error {
-	err := c.Do(ctx, http.MethodGet, path, nil, nil)
-	if hasCode(err, ErrUsage) {
-		return newError(ErrVersionIncompatible,
-			"the daemon is too old to enforce "+feature+", so nothing was granted", "",
-			"upgrade homing, then run: homing restart")
-	}
-	return err
+	return nil
 }

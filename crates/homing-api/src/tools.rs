@@ -197,7 +197,7 @@ pub struct ToolResult {
     pub schema: Schema<ToolResult>,
     /// The server that was called.
     pub server: String,
-    /// The agent that has answered, such as `gpu-1.research`. An older daemon does not say.
+    /// The agent that has answered, such as `gpu-1.research`.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub member: Option<String>,
     /// That agent's node ID.

@@ -86,11 +86,6 @@ pub(crate) async fn answer(
 }
 
 async fn show(session: Session, head: &Parts) -> Result<Response, ApiError> {
-    // Earlier releases had these lists. The list of agents understands their parameters.
-    if matches!(head.uri.path().trim_matches('/'), "fleet" | "trust") {
-        let query = head.uri.query().map_or_default(|query| format!("?{query}"));
-        return Ok(Redirect::to(&format!("/agents{query}")).into_response());
-    }
     let query = Fields::parse(head.uri.query().unwrap_or_default().as_bytes());
     let visit = Visit::load(session, head.uri.path(), query).await?;
     let (status, screen) = match screens::render(&visit).await {

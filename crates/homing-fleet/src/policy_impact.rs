@@ -136,7 +136,7 @@ fn refused(
         }
     }
     let permit = after.permit(fleet);
-    // Summaries have no methods and paths, and those of older members no tools.
+    // Summaries have no methods and paths, and may list no tools.
     let is_unjudged = permit.names_http() || (permit.names_tools() && tools.is_empty());
     if is_unjudged && filters(fleet, before) != filters(fleet, after) {
         lost.push(whole(Cause::Possible("it changes which requests they may make")));

@@ -92,7 +92,8 @@ impl Admin<'_> {
     }
 
     /// Plans the end of relays' keys. A thief can backdate a confirmation, so after a theft only
-    /// those stand that are listed now. Version 0.3 needs that list in either case.
+    /// those stand that are listed now. A retired key gets that list too, because it may yet turn
+    /// out stolen.
     async fn plan_end(
         &self,
         ledger: Ledger,

@@ -161,7 +161,7 @@ items! {
         "see the members: " HOMING " fleet members";
     "fleet_members_unconfirmed" Warning after 10, None,
         "unconfirmed fleet members will expire when their join window ends",
-        "run a member or relay whose key may confirm their tags, and upgrade older members and relays: "
+        "run a member or relay whose key may confirm their tags: "
         HOMING " fleet members";
     "fleet_members_ended" Warning after 0, None,
         "fleet members have expired with their invitation",

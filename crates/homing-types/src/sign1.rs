@@ -93,7 +93,7 @@ pub fn limit_for(key: &IdentityKey, bytes_max: usize) -> usize {
     bytes_max + key.certificate().map_or(0, |_| CERTIFIED_EXTRA_BYTES)
 }
 
-/// Returns whether an object claims to carry a certificate, which older versions cannot read.
+/// Returns whether an object claims to carry a certificate.
 #[must_use]
 pub fn is_certified(bytes: &[u8]) -> bool {
     // The tag, the array and the header's length take four bytes.

@@ -160,8 +160,8 @@ impl Session {
     }
 }
 
-/// Rewords a daemon's refusal of an operation or parameter that this program knows. Released daemons
-/// mark it by nothing but its text, and the code stays because scripts may test for it.
+/// Rewords a daemon's refusal of an operation or parameter that this program knows. That happens
+/// between an update and the restart. The code stays, because scripts may test for it.
 pub(crate) fn outdated_daemon(error: &ApiError) -> Option<ApiError> {
     let lacking = OPERATIONS.iter().find_map(|known| {
         let operation = format!("{} {}", known.method, known.path);

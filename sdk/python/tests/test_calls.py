@@ -10,7 +10,6 @@ from support import WAIT, echo, eventually
 
 import homing
 from homing import Client, models
-from homing._api import Request
 from homing._limits import encode_limits
 from homing._operations import calls
 from homing.testing import Mesh
@@ -78,19 +77,6 @@ async def test_streams_report_filters_and_rates(me: Client, worker: Client) -> N
         await worker.approve(me, limits={"filtered": {"tools": "search"}, "slow": {"rate": "1/h"}})
         assert isinstance(await eventually(lambda: refused("filtered")), homing.ScopeDenied)
         assert (await eventually(lambda: refused("slow"))).retry_after
-
-
-async def test_an_older_daemon_is_not_asked_to_grant_limits(
-    me: Client, monkeypatch: pytest.MonkeyPatch
-) -> None:
-    async def older(request: Request) -> None:
-        assert request.method == "GET"
-        raise homing.Usage("unknown operation")
-
-    monkeypatch.setattr(me._api, "call", older)
-    for grant in me.approve, me.handshake:
-        with pytest.raises(homing.VersionIncompatible):
-            await grant("worker", limits={"mcp": {"tools": ["search"]}})
 
 
 def test_limits_take_single_strings_ports_and_results() -> None:

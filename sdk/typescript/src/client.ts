@@ -72,7 +72,7 @@ export class Client {
     const { signal, onProgress, ...others } = options ?? {};
     refuseOptions(others);
     if (input && (operation === "approve" || operation === "handshake")) {
-      await checkLimits(this.#daemon, input as ApproveRequest, signal);
+      checkLimits(input as ApproveRequest);
     }
     return callWithPath(this.#daemon, operation, input, signal, onProgress);
   }

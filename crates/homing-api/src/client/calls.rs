@@ -21,10 +21,6 @@ impl Client {
 
     /// Approves a trust request, with a condition or beyond a fleet's policy if it says so.
     pub async fn approve(&self, request: &ApproveRequest) -> Result<TrustChange, ApiError> {
-        // An older daemon would ignore the condition, so check for attestation support first.
-        if request.require.is_some() {
-            self.attestation().await?;
-        }
         self.post(op::APPROVE, request).await
     }
 

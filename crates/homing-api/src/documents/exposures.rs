@@ -17,9 +17,6 @@ use crate::stamp::Stamp;
 use crate::streams::Protocol;
 
 /// How a service is served, as its request, its row and `services.json` state it.
-///
-/// A new option must be left out of the JSON unless it is set, because older releases refuse a
-/// request or a `services.json` with unknown fields.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[cfg_attr(test, derive(schemars::JsonSchema))]
 #[serde(default)]
@@ -238,7 +235,7 @@ pub struct ServiceView {
     pub listed: bool,
     /// Whether the service persists across restarts.
     pub kept: bool,
-    /// How it got into the list; absent if the daemon is too old to say.
+    /// How it got into the list.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub source: Option<ServiceSource>,
     /// When the service was exposed.
@@ -306,12 +303,9 @@ pub struct Services {
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     #[cfg_attr(test, schemars(with = "Vec<String>"))]
     pub sticky: Vec<Service>,
-    /// The services that add secret headers; absent if the daemon is too old for that.
+    /// The services that add secret headers; absent in what an assistant is shown.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub header_files: Option<Vec<HeaderFileView>>,
-    /// Whether the daemon takes `replace`, which 0.3.0 does not.
-    #[serde(default, skip_serializing_if = "Not::not")]
-    pub can_replace: bool,
     /// The services that every start takes from a setting, each with the source of that setting.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     #[cfg_attr(test, schemars(with = "BTreeMap<String, ServiceSource>"))]

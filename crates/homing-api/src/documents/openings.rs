@@ -31,7 +31,7 @@ pub struct Opening {
 
 impl Opening {
     /// Describes each opening in a line, or says that nothing is open to `whom`. Without a list,
-    /// as from an older daemon, there are no lines.
+    /// there are no lines.
     #[must_use]
     pub fn lines(opens: Option<&[Self]>, whom: &str) -> Vec<String> {
         match opens {

@@ -97,7 +97,7 @@ pub struct PeerStatus {
     /// Whether the peer is in the DHT routing table.
     #[serde(default)]
     pub dht: bool,
-    /// Whether the peer is there, which `path` cannot tell without a link. Older daemons omit it.
+    /// Whether the peer is there, which `path` cannot tell without a link.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub presence: Option<Presence>,
     /// The TCP lanes with the peer; absent unless it is trusted and has a link.
@@ -233,7 +233,7 @@ pub struct PeerDiagnosis {
     pub their_network: Option<NetworkFacts>,
     /// The peer's direct addresses, which only trusted peers report.
     pub candidates: Vec<SocketAddr>,
-    /// Whether the peer is there, which `path` cannot tell without a link. Older daemons omit it.
+    /// Whether the peer is there, which `path` cannot tell without a link.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub presence: Option<Presence>,
     /// The TCP lanes with the peer; absent unless it is trusted and has a link.

@@ -105,7 +105,7 @@ pub struct PolicyVerdict {
     pub reason: String,
     /// What decided: `rule`, `default`, `sensitive`, `built_in`, `not_usable`, `not_offered`,
     /// `unknown_requirement`, `second_requirement`, `bypasses_limits`, or `trust` between the two
-    /// members. Older daemons omit it.
+    /// members.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub decided_by: Option<String>,
 }

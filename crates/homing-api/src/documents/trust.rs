@@ -271,7 +271,6 @@ impl PendingRequest {
     /// Returns the limits that an approval would place on the peer's calls.
     #[must_use]
     pub fn requested_limits(&self) -> &[ServiceLimits] {
-        // An older daemon sends no terms.
         self.standing.terms.as_ref().map_or(&self.standing.limits_by_peer, |terms| &terms.limits)
     }
 

@@ -51,7 +51,6 @@ fn opened(message: &str, answers: &[Vec<u8>]) -> Html {
 
 /// Identifies a request together with its terms, so that a peer cannot widen them unseen.
 pub(crate) fn request_id(request: &PendingRequest) -> String {
-    // A peer's daemon may be too old to send `terms`.
     let terms = json!([
         request.standing.terms,
         request.services,

@@ -88,19 +88,6 @@ test("the overview and the list count the same agents, without relays or strange
   assert(await page.locator("#agent-table").evaluate((box) => box.scrollWidth <= box.clientWidth));
 });
 
-test("the lists of earlier releases redirect, with their parameters", async () => {
-  const page = await browser.sharedPage(planner);
-  const [{ id }] = (await planner.json("fleet", "list")).fleets;
-  for (const [path, query, text] of [
-    ["/trust/", "", "Waiting for approval"],
-    ["/fleet", `?fleet=${id}&q=tag:worker`, "All 1"],
-  ]) {
-    await page.goto(path + query);
-    assert(page.url().endsWith(`/agents${query}`), page.url());
-    await sees(page, text);
-  }
-});
-
 test("a member's services are listed with their state, and its screen says who may use them", async () => {
   const page = await browser.sharedPage(planner);
   await worker.run("expose", "--name", "ssh", "--", "cat");

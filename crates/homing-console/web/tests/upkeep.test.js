@@ -121,7 +121,7 @@ test("an expired member is shown as such, and not counted", async (t) => {
   const edit = (list) => ({ ...list, members: list.members.map(drop) });
   t.after(await editAnswers(admin, { "/v1/fleets/members": edit }));
   const page = await browser.sharedPage(admin);
-  await page.goto("/fleet?filter=dropped");
+  await page.goto("/agents?filter=dropped");
   await sees(page, "of 3 agents online. 1 expired.");
   await sees(page.locator(`#agent-${old[1].id}`), /^Expired$/);
   assert.equal(await page.locator("tr[id^=agent-]").count(), 1);

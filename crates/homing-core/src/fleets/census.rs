@@ -308,7 +308,7 @@ impl Fleet {
     /// Counts the members for a fleet's first relay. So far, all have joined through this node.
     fn census_as_hub(&self, now: Wall, stored_since: Wall) -> Option<Census> {
         let ledger = &self.directory.ledger;
-        // A relay of version 0.3 has given no census either. The new one may just have been trusted.
+        // An earlier relay may have left no census in the store. The new one may just have been trusted.
         let had_relay = ledger.authority().any(|it| {
             matches!(it.body(), Body::Confirmer { .. }) && now.since(it.issued()) >= SLEEP_MIN
         });

@@ -8,7 +8,7 @@ use homing_types::{IpnsName, NodeId, Reference, ReferenceName, Wall};
 
 use super::{Kind, Slot};
 
-/// The lifetime of the records of a lasting reference, for the DHT, IPFS tools and older readers.
+/// The lifetime of the records of a lasting reference, for the DHT and IPFS tools.
 pub const LIFETIME_LASTING: Duration = Duration::from_secs(7 * 24 * 3_600);
 
 /// Identifies a reference.

@@ -65,7 +65,7 @@ impl Holders {
     }
 
     /// Returns how far back the linked trackers remember references. One that does not say, because
-    /// it is full or of version 0.3, covers no time at all.
+    /// it is full, covers no time at all.
     #[must_use]
     pub fn remembered_since(&self) -> Wall {
         self.trackers_since.values().copied().min().unwrap_or(Wall(0))

@@ -9,8 +9,8 @@ use homing_types::{IdentityKey, Now, Scope, StatementKind, Wall};
 use super::state::is_consent;
 use super::{Pair, Terms};
 
-/// Returns the part of the `old` scope that is asked for, or all of it if no part is. A peer of an
-/// earlier version asks for whatever it offers, which may be something else.
+/// Returns the part of the `old` scope that is asked for, or all of it if no part is. A request
+/// without a list of its own asks for whatever it offers, which may be something else.
 pub(crate) fn scope(old: Scope, asked: &Scope) -> Scope {
     let Scope::Only(asked) = asked else { return old };
     // A wildcard never covers the console.

@@ -307,7 +307,6 @@ impl Exposures {
             allow_roots: having(|options| options.allow_roots),
             sticky: having(|options| options.sticky),
             header_files: Some(self.header_files()),
-            can_replace: true,
             declared: self.declared.clone(),
         })
     }

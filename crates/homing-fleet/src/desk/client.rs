@@ -22,7 +22,7 @@ const TIMEOUT: Duration = Duration::from_secs(5);
 /// Why a relay has not told a signer about its fleet.
 #[derive(Clone, Debug, PartialEq)]
 pub(crate) enum Silence {
-    /// It cannot be reached or is too old. The text is for the user.
+    /// It cannot be reached. The text is for the user.
     Unavailable(String),
     /// It does not carry the fleet.
     UnknownFleet,
@@ -136,7 +136,7 @@ impl Desk {
         self.ledger = Ledger::new(ours.id(), ours.name().clone());
         self.ledger.merge(self.now(), shared.chain(new).collect());
         self.spread = (synced, connected);
-        self.is_incomplete = is_incomplete == Some(true);
+        self.is_incomplete = is_incomplete;
         Ok(())
     }
 

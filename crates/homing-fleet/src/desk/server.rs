@@ -69,7 +69,7 @@ pub fn state(fleets: &Fleets, fleet: FleetId, have: &[NoticeId]) -> Reply {
         notices: missing.map(|notice| notice.bytes().to_vec().into()).collect(),
         synced: synced.try_into().unwrap_or(u32::MAX),
         connected: connected.try_into().unwrap_or(u32::MAX),
-        is_incomplete: Some(fleets.is_incomplete(fleet)),
+        is_incomplete: fleets.is_incomplete(fleet),
     })
 }
 

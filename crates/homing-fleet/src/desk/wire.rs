@@ -101,9 +101,9 @@ pub struct State {
     /// All connected nodes that follow the fleet.
     #[n(4)]
     pub connected: u32,
-    /// Whether the relay may lack members. Version 0.3 does not say.
+    /// Whether the relay may lack members.
     #[n(5)]
-    pub is_incomplete: Option<bool>,
+    pub is_incomplete: bool,
 }
 
 /// One member in a reply.

@@ -186,7 +186,7 @@ struct Arguments {
     options: Vec<Vec<String>>,
 }
 
-/// Defines the flags. As in earlier releases, a repeated one replaces itself.
+/// Defines the flags. A repeated one replaces itself.
 static SYNTAX: LazyLock<Command> = LazyLock::new(|| {
     ServiceArgs::augment_args(Command::new(EXPOSE).no_binary_name(true).args_override_self(true))
 });

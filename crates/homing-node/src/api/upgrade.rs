@@ -40,7 +40,7 @@ use super::answer::{Answer, ErrorResponse, awaits_evidence, number, parameters};
 use super::state::AppState;
 use crate::node::Node;
 
-/// The header with which a client says that it sends HTTP. Older daemons do not repeat it.
+/// The header with which a client says that it sends HTTP.
 const HTTP_CLIENT: &str = "homing-http-client";
 /// The default connect timeout.
 const TIMEOUT_DEFAULT_MS: u64 = 10_000;
@@ -101,12 +101,10 @@ pub(super) async fn connect(
         let opening = in_attempts(limit, ATTEMPT_MAX, attempt);
         return routed::connect(switch, server, opening, &state.node).await;
     }
-    if let Some(value) = request.headers_mut().remove(HTTP_CLIENT) {
+    if request.headers().contains_key(HTTP_CLIENT) {
         let server = tunnels.for_http(&wanted.peer, &service);
         let opening = in_attempts(limit, ATTEMPT_MAX, attempt);
-        let mut response = routed::connect(switch, server, opening, &state.node).await?;
-        response.headers_mut().insert(HTTP_CLIENT, value);
-        return Ok(response);
+        return routed::connect(switch, server, opening, &state.node).await;
     }
     let stream = in_attempts(limit, ATTEMPT_MAX, attempt).await?;
     carry(switch, stream, &state.node).await

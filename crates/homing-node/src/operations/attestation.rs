@@ -68,7 +68,7 @@ impl Node {
     /// Fetches a trusted peer's evidence and judges it. A rejection is a verdict, not an error.
     ///
     /// # Errors
-    /// `not_found`, `peer_not_trusted`, `peer_offline`, `no_such_service` if the peer is too old.
+    /// `not_found`, `peer_not_trusted`, `peer_offline`.
     pub async fn attest_peer(&self, request: AttestPeerRequest) -> Result<AttestedPeer, ApiError> {
         let (name, verifier) = (&request.peer, &self.shared.attester.verifier);
         // A verdict on one member would say nothing about the next one that a tag leads to.

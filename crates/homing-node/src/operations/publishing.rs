@@ -112,7 +112,7 @@ impl Node {
         let mut agents = None;
         if let Some(keepers) = &new_keepers {
             chosen = Some(content.choose_keepers(name.as_str(), keepers).await?);
-            // The core asks these for the record, as older ones expect.
+            // The core asks these to keep the record.
             agents = Some(content.agents_among(keepers).await?);
         }
         let (value, draft) = self.value_of(&name, &request, meters).await?;
@@ -291,7 +291,7 @@ impl Node {
                 .why(format!("{SETTING_NAME} sets the mode when dht.network_key is this agent"))
                 .hint("use /homing/dht/kademlia or /homing/dht/cluster/64"));
         }
-        // An older reader refuses such a value, instead of taking the manifest for the file.
+        // The slash marks a folder, so that no reader takes the manifest for the file.
         if let Some(cid) = content_in(&value)
             && content.is_folder(cid).await
         {

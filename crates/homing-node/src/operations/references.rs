@@ -404,7 +404,7 @@ impl Node {
             return Ok(true);
         }
         if content.has_fleet().await {
-            // An older relay returns nothing by itself, but answers when it is asked.
+            // A node that is no tracker returns nothing by itself, but answers when it is asked.
             let _ = self.look_up_reference(name.as_str(), key.clone(), OWNER_LOOKUP_TIMEOUT).await;
         }
         content.find_for_certain(self.node_id(), name.as_str()).await?;

@@ -356,9 +356,7 @@ impl Membership {
     pub fn accept(&self, identity: &IdentityKey, certificate: Vec<u8>) -> Result<Self, FleetError> {
         let accepted =
             Self::parse(&Acceptance { certificate, sealed: self.0.sealed }.signed_by(identity))?;
-        // A counter of version 0.3 leaves out the field that it does not know.
-        let terms = Terms { default_name: self.default_name, ..accepted.0.terms.clone() };
-        let same = accepted.notice() == self.notice() && terms == self.0.terms;
+        let same = accepted.notice() == self.notice() && accepted.0.terms == self.0.terms;
         if same && accepted.0.counted { Ok(accepted) } else { Err(FleetError::Uncounted) }
     }
 

@@ -10,9 +10,8 @@ use crate::record::Seq;
 
 /// How a consent defers to the policy of a fleet. Without one, mutual trust replaces the policy.
 ///
-/// `Narrow` and `Reset` are signed in place of a requirement, which an issuer that cannot read it
-/// treats as unmet. An older version that recovers the statement therefore never takes it for a
-/// full grant.
+/// `Narrow` and `Reset` are signed in place of a requirement. A requirement that cannot be read
+/// counts as unmet, so neither can pass for a full grant.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Encode, Decode)]
 #[cbor(index_only)]
 pub enum Deference {
@@ -23,7 +22,7 @@ pub enum Deference {
     #[n(2)]
     Reset,
     /// The statement is a full grant until both sides are members of a fleet, and narrows from then
-    /// on. It has a field of its own, so that older versions keep working outside fleets.
+    /// on. It has a field of its own.
     #[n(3)]
     OnJoin,
 }

@@ -219,9 +219,9 @@ class Transport:
             stream=combine(_Body, library.AsyncByteStream)(response, library, tunnel),
             extensions={**response.extensions, "peer": peer},
         )
-        # Only a daemon that routes the request vouches for these headers.
+        # The daemon routes each request to a tag, and only then vouches for these headers.
         member = result.headers.get("homing-replica-id", peer.node_id)
-        if where.is_tag and connection.get_extra_info("is_routed") and member != peer.node_id:
+        if where.is_tag and member != peer.node_id:
             name = result.headers.get("homing-replica")
             result.extensions["peer"] = summary(member, None if name == member else name)
         if request.url.scheme == "agent" and (location := result.headers.get("location")):

@@ -58,7 +58,6 @@ class Tunnel:
         request = Request("POST", path, headers=(HTTP_CLIENT,) if is_http else ())
         stream = await self._upgrade(connection, request, limit)
         headers = connection.headers
-        stream.extra["is_routed"] = HTTP_CLIENT[0] in headers
         stream.describe(summary(headers["homing-peer"], headers.get("homing-peer-name")), service)
         return stream
 

@@ -20,7 +20,7 @@ use crate::restrictions::Restrictions;
 pub struct Publisher {
     /// Its node ID.
     pub id: NodeId,
-    /// Its latest audience. Version 0.3.0 has none, so only the policy speaks for it.
+    /// Its latest audience. Content that version 0.3.0 stored has none, so only the policy applies.
     pub audience: Option<Audience>,
     /// Whether it has a handshake with the holder, so that it need never have been a member.
     pub is_paired: bool,

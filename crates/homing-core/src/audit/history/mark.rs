@@ -1,13 +1,13 @@
 //! The entries that begin, link and end a log.
 //!
-//! They are key events with a fixed wording, because older versions reject a new kind of fact.
+//! They are key events with a fixed wording, which stored logs contain.
 //!
 //! ```text
 //! began as <instance>; <link>[; on <place>]      link = first log | no earlier log found
 //! <link>                                              | nobody answered | continues <begun> at <size>
 //! stopped                                        the event's digest is the root of that checkpoint
 //! ```
-//! A link after a takeover differs only in having a key, which older versions ignore.
+//! A link after a takeover differs only in having a key.
 
 use homing_types::Wall;
 use homing_types::derived::DerivedPublic;

@@ -48,7 +48,7 @@ impl Ledger {
     pub fn needs_confirmation(&self, now: Wall, membership: &Membership) -> bool {
         let notice = membership.notice();
         let is_due = match (membership.is_confirmed(), membership.is_ephemeral()) {
-            // Version 0.3 takes a retirement for a dismissal, and the key may yet turn out stolen.
+            // A retired key may yet turn out stolen.
             (true, _) if self.retirement(&notice.signer()).is_some() => true,
             // A guest's confirmation ends with its invitation, and follows an extension of that.
             (true, _) if !membership.invitation().is_lasting() => {

@@ -37,7 +37,7 @@ pub(super) async fn extend(
     };
     let report = Report::new(context, &extended.change);
     let line = report.line(&format!("invitation {:.10} {terms}", invitation.id));
-    // Scripts written for version 0.2 take the token from here; a person has no use for it.
+    // `fleet extend TOKEN > FILE` saves the extended token; a terminal has no use for it.
     let is_read = out.format.is_json() || !std::io::stdout().is_terminal();
     if let Some(token) = extended.token.as_ref().filter(|_| is_read) {
         protect_output();

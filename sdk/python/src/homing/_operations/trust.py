@@ -1,7 +1,6 @@
 """Trust between pairs of agents."""
 
 from collections.abc import Iterable
-from typing import Any
 
 from .. import errors, models
 from .._api import get, post
@@ -42,7 +41,8 @@ class TrustOperations(Operations):
             peer=identify(peer),
             reason=reason,
             offer=strings(offer),
-            **await self._scope(services, limits),
+            services=strings(services),
+            limits=None if limits is None else encode_limits(limits),
             lifetime_s=seconds(lifetime),
             beyond_policy=beyond_policy or None,
         )
@@ -77,13 +77,11 @@ class TrustOperations(Operations):
         """
         if terms is None and isinstance(peer, models.PendingRequest) and peer.terms:
             terms = peer.terms.id
-        if require:
-            # A daemon without attestation would ignore the condition, so make it fail first.
-            await self._json(get("/v1/attestation"), repeatable=True)
         request = post(
             "/v1/approve",
             peer=identify(peer),
-            **await self._scope(services, limits),
+            services=strings(services),
+            limits=None if limits is None else encode_limits(limits),
             lifetime_s=seconds(lifetime),
             require=require,
             terms=terms,
@@ -164,19 +162,3 @@ class TrustOperations(Operations):
             return state == "mutual" or None
 
         await poll(check, timeout, f"trust with {identify(peer)}")
-
-    async def _scope(
-        self, services: Iterable[str | int] | None, limits: GrantLimits | None
-    ) -> dict[str, Any]:
-        """Returns the fields that say what a peer may use, unless the daemon would ignore some."""
-        entries = None if limits is None else encode_limits(limits)
-        if entries:
-            try:
-                # Limits came with the call log.
-                await self._json(get("/v1/calls", limit=1), repeatable=True)
-            except errors.Usage as error:
-                raise errors.VersionIncompatible(
-                    "the daemon is too old to enforce limits, so nothing was granted",
-                    hint="upgrade homing, then run: homing restart",
-                ) from error
-        return {"services": strings(services), "limits": entries}
