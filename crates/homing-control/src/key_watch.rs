@@ -2,19 +2,16 @@
 
 use homing_api::{ApiError, HOMING, words};
 use homing_core::Agent;
-use homing_core::io::{Event, TrustState};
+use homing_core::io::Event;
 use homing_core::view::KeyView;
 use homing_home::health::Health;
 use homing_home::home::Home;
 use homing_home::identity_file;
 use homing_os::{boxed, disk};
-use homing_types::{Generation, Now};
+use homing_types::Generation;
 
 use crate::agent::AgentHandle;
-use crate::events::summary_of;
 
-/// The most nodes that one item names.
-const NAMED_MAX: usize = 8;
 /// The file in the home that holds a missed epoch.
 const EPOCH_FILE: &str = "key-epoch";
 

@@ -9,7 +9,7 @@
 //! Ranges  {salt, cut, depth, range…}   one step of a reconciliation          → Ranges, Have, Pull
 //! ```
 
-use homing_types::{NodeId, Seq, Wall, sign1};
+use homing_types::{NodeId, Seq, Wall};
 
 use super::value::{Value, prefix};
 

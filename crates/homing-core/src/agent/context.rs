@@ -7,12 +7,12 @@ use std::collections::VecDeque;
 use std::marker::PhantomData;
 use std::ops::Deref;
 
-use homing_types::{Mono, sign1};
+use homing_types::Mono;
 
 use super::change::Change;
 use super::state::{Field, State};
 use crate::io::{Answer, Batch, Event, Failure, LinkId, Output, RequestId};
-use crate::message::{LookupResponse, Message};
+use crate::message::Message;
 use crate::rng::SeededRng;
 use crate::view::Counters;
 

@@ -197,7 +197,7 @@ const _: () = assert!(3 * REPLICAS_MAX + 16 < homing_types::limits::CBOR_ITEMS_M
 const _: () = assert!(REPLICAS_MAX < CONTACTS_MAX);
 const _: () = assert!(REPLICAS_MAX < crate::limits::RECORDS_CACHED_MAX);
 const _: () = assert!(REPLICAS_MAX <= TAG_PAGES_MAX * PAGE_MEMBERS_MAX);
-const _: () = assert!(FLEETS_MAX * TAGS_MAX <= WATCHES_OLD_MAX);
+const _: () = assert!(FLEETS_MAX * TAGS_MAX <= WATCHES_MAX);
 const _: () = assert!(
     crate::limits::SILENCE_PROBE.as_millis()
         + SUSPECT_AFTER.as_millis()

@@ -47,7 +47,7 @@ impl Fleets {
         let known = BTreeSet::from_iter(heard);
         let mut gone: BTreeSet<u32> = heard.iter().map(|it| it.0).collect();
         let mut changed = Vec::new();
-        for member in self.listed_with_tag(now, from, id, &tag, NodeId([0; 32])) {
+        for member in self.listed_with_tag(now, id, &tag, NodeId([0; 32])) {
             let node = member.membership.node_id();
             gone.remove(&prefix(node));
             if node != from && !known.contains(&fingerprint(member, &member.status)) {

@@ -84,17 +84,16 @@ impl Fleets {
             return;
         }
         let directory = &self.fleets[&id].directory;
-        let page = self.listed_with_tag(now, from, id, &tag, after).take(PAGE_MEMBERS_MAX);
+        let page = self.listed_with_tag(now, id, &tag, after).take(PAGE_MEMBERS_MAX);
         let listings = page.map(|member| self.current_listing(now, directory, member)).collect();
         self.tag_watchers.watchers.add(from, id, tag);
         self.send(from, id, Exchange::Members(query, listings));
     }
 
-    /// Lists the members with a tag that a peer is told of, from the node ID `after` on.
+    /// Lists the members with a tag that peers are told of, from the node ID `after` on.
     pub(super) fn listed_with_tag(
         &self,
         now: Now,
-        to: NodeId,
         id: FleetId,
         tag: &Name,
         after: NodeId,

@@ -23,7 +23,6 @@ use crate::io::{LinkId, TrustState};
 use crate::key_checks::KeyMessage;
 use crate::limits::{
     HELD_MESSAGES_MAX, KEY_CHECK_FRESH, KEY_CHECK_JOINING, KEY_CHECK_TIMEOUT, KEY_QUERY_INTERVAL,
-    LINKS_MAX,
 };
 use crate::links::redial::Goal;
 use crate::links::{Link, PeerIdentity};

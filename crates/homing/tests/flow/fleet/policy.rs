@@ -1,7 +1,7 @@
 //! Groups, ranges and tests in a policy, rules about exposed ports, and conflicts between signers.
 
 use homing_testing::until;
-use serde_json::{Value, json};
+use serde_json::Value;
 
 use super::{
     Fleet, LOOPBACK, expose_echo, invite, member, open, set_policy, text, until_health,

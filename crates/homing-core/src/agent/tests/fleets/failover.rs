@@ -2,8 +2,6 @@
 
 use super::peering::{SECOND, THIRD, add_at, add_seed, three_relays};
 use super::*;
-use crate::fleets::wire::{FleetHello, FleetMessage, Summary};
-use crate::message::Message;
 
 /// The newer member with the database's name.
 const TWIN: u8 = 3;

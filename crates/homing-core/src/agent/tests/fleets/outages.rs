@@ -6,8 +6,7 @@ use std::ops::Range;
 use super::*;
 use crate::fleets::limits::{STAND_IN_IDLE, STAND_INS_MIN};
 use crate::fleets::wire::{Exchange, FleetMessage};
-use crate::introductions::{IntroductionMessage, Search};
-use crate::message::{LookupKey, Message, Sought};
+use crate::message::{LookupKey, Message};
 
 /// Enough that most pairs neither remember each other nor have a common link.
 const MANY: Range<u8> = 10..34;

@@ -5,7 +5,6 @@ use std::assert_matches;
 use homing_types::{RootKey, Wall};
 
 use super::*;
-use crate::message::{LookupKey, LookupRequest};
 use crate::records::cache::RecordCache;
 
 #[test]
