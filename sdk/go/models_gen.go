@@ -1872,7 +1872,7 @@ type KeyStatus struct {
 
 // KeySupport is the response to GET /v1/key/support.
 type KeySupport struct {
-	// The peers, relays and fleet members that are not known to accept a working key.
+	// The known nodes that were lately refused because they run an older version.
 	Nodes []OutdatedNode `json:"nodes"`
 }
 
@@ -2016,7 +2016,7 @@ type MessageRef struct {
 type MissingSummary struct {
 	// The member.
 	Agent MapAgent `json:"agent"`
-	// offline, denied, too_old or not_asked.
+	// offline, denied or not_asked.
 	Reason string `json:"reason"`
 }
 
@@ -2133,17 +2133,14 @@ type OutboxMessage struct {
 	FetchedBytes uint64 `json:"fetched_bytes"`
 }
 
-// OutdatedNode is a node that cannot reach an agent with a working key, or whose version is
-// unknown.
+// OutdatedNode is a node that learns of no new working key until it is upgraded.
 type OutdatedNode struct {
 	// Its name, or the best description that is known.
 	Label string `json:"label"`
-	// peer, relay, member, or fleet for members that could not be listed.
+	// peer or relay.
 	Role string `json:"role"`
-	// Its node ID, if that is known.
+	// Its node ID.
 	NodeID string `json:"node_id,omitzero"`
-	// Whether it is known to be too old. Otherwise its version is unknown.
-	TooOld bool `json:"too_old"`
 }
 
 // OutputLine is one line of a server's output.
@@ -2234,7 +2231,7 @@ type PeerDiagnosis struct {
 	TheirNetwork *NetworkFacts `json:"their_network,omitzero"`
 	// The peer's direct addresses, which only trusted peers report.
 	Candidates []string `json:"candidates"`
-	// Whether the peer is there, which path cannot tell without a link. Older daemons omit it.
+	// Whether the peer is there, which path cannot tell without a link.
 	Presence Presence `json:"presence,omitzero"`
 	// The TCP lanes with the peer; absent unless it is trusted and has a link.
 	Lanes *Lanes `json:"lanes,omitzero"`
@@ -2289,7 +2286,7 @@ type PeerStatus struct {
 	Software string `json:"software,omitzero"`
 	// Whether the peer is in the DHT routing table.
 	DHT bool `json:"dht"`
-	// Whether the peer is there, which path cannot tell without a link. Older daemons omit it.
+	// Whether the peer is there, which path cannot tell without a link.
 	Presence Presence `json:"presence,omitzero"`
 	// The TCP lanes with the peer; absent unless it is trusted and has a link.
 	Lanes *Lanes `json:"lanes,omitzero"`
@@ -2432,7 +2429,6 @@ type PolicyVerdict struct {
 	Reason string `json:"reason"`
 	// What decided: rule, default, sensitive, built_in, not_usable, not_offered,
 	// unknown_requirement, second_requirement, bypasses_limits, or trust between the two members.
-	// Older daemons omit it.
 	DecidedBy string `json:"decided_by,omitzero"`
 }
 
@@ -3048,7 +3044,7 @@ type ServiceView struct {
 	Listed bool `json:"listed"`
 	// Whether the service persists across restarts.
 	Kept bool `json:"kept"`
-	// How it got into the list; absent if the daemon is too old to say.
+	// How it got into the list.
 	Source ServiceSource `json:"source,omitzero"`
 	// When the service was exposed.
 	Since time.Time `json:"since"`
@@ -3072,10 +3068,8 @@ type Services struct {
 	AllowRoots []string `json:"allow_roots,omitzero"`
 	// The services whose callers stay with one member; absent if there is none.
 	Sticky []string `json:"sticky,omitzero"`
-	// The services that add secret headers; absent if the daemon is too old for that.
+	// The services that add secret headers; absent in what an assistant is shown.
 	HeaderFiles []HeaderFileView `json:"header_files,omitzero"`
-	// Whether the daemon takes replace, which 0.3.0 does not.
-	CanReplace bool `json:"can_replace,omitzero"`
 	// The services that every start takes from a setting, each with the source of that setting.
 	Declared map[string]ServiceSource `json:"declared,omitzero"`
 }
@@ -3438,7 +3432,7 @@ type ToolResponse struct {
 type ToolResult struct {
 	// The server that was called.
 	Server string `json:"server"`
-	// The agent that has answered, such as gpu-1.research. An older daemon does not say.
+	// The agent that has answered, such as gpu-1.research.
 	Member string `json:"member,omitzero"`
 	// That agent's node ID.
 	NodeID string `json:"node_id,omitzero"`

@@ -141,6 +141,29 @@ pub struct KeyConfirmation {
     pub fleets: Vec<WithheldMembership>,
 }
 
+/// The response to `GET /v1/key/support`.
+#[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
+pub struct KeySupport {
+    /// The schema tag, `homing.key_support/v1`.
+    pub schema: Schema<KeySupport>,
+    /// The known nodes that were lately refused because they run an older version.
+    pub nodes: Vec<OutdatedNode>,
+}
+
+/// A node that learns of no new working key until it is upgraded.
+#[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
+pub struct OutdatedNode {
+    /// Its name, or the best description that is known.
+    pub label: String,
+    /// `peer` or `relay`.
+    pub role: String,
+    /// Its node ID.
+    #[cfg_attr(test, schemars(with = "Option<String>"))]
+    pub node_id: Option<NodeId>,
+}
+
 /// The request body of `POST /v1/key/retire`.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 #[cfg_attr(test, derive(schemars::JsonSchema))]
@@ -174,5 +197,6 @@ impl Retirement {
 described! {
     KeyConfirmation => "homing.key_confirmation/v1",
     KeyStatus => "homing.key_status/v1",
+    KeySupport => "homing.key_support/v1",
     Retirement => "homing.retirement/v1",
 }

@@ -1902,7 +1902,7 @@ export interface KeyStatus {
 /** The response to `GET /v1/key/support`. */
 export interface KeySupport {
   schema: "homing.key_support/v1";
-  /** The peers, relays and fleet members that are not known to accept a working key. */
+  /** The known nodes that were lately refused because they run an older version. */
   nodes: Array<OutdatedNode>;
 }
 
@@ -2047,7 +2047,7 @@ export interface MessageRef {
 export interface MissingSummary {
   /** The member. */
   agent: MapAgent;
-  /** `offline`, `denied`, `too_old` or `not_asked`. */
+  /** `offline`, `denied` or `not_asked`. */
   reason: string;
 }
 
@@ -2167,16 +2167,14 @@ export interface OutboxMessage {
   fetched_bytes: number;
 }
 
-/** A node that cannot reach an agent with a working key, or whose version is unknown. */
+/** A node that learns of no new working key until it is upgraded. */
 export interface OutdatedNode {
   /** Its name, or the best description that is known. */
   label: string;
-  /** `peer`, `relay`, `member`, or `fleet` for members that could not be listed. */
+  /** `peer` or `relay`. */
   role: string;
-  /** Its node ID, if that is known. */
+  /** Its node ID. */
   node_id: string | null;
-  /** Whether it is known to be too old. Otherwise its version is unknown. */
-  too_old: boolean;
 }
 
 /** One line of a server's output. */
@@ -2267,7 +2265,7 @@ export interface PeerDiagnosis {
   their_network: NetworkFacts | null;
   /** The peer's direct addresses, which only trusted peers report. */
   candidates: Array<string>;
-  /** Whether the peer is there, which `path` cannot tell without a link. Older daemons omit it. */
+  /** Whether the peer is there, which `path` cannot tell without a link. */
   presence?: Presence | null;
   /** The TCP lanes with the peer; absent unless it is trusted and has a link. */
   lanes?: Lanes | null;
@@ -2321,7 +2319,7 @@ export interface PeerStatus {
   software: string | null;
   /** Whether the peer is in the DHT routing table. */
   dht: boolean;
-  /** Whether the peer is there, which `path` cannot tell without a link. Older daemons omit it. */
+  /** Whether the peer is there, which `path` cannot tell without a link. */
   presence?: Presence | null;
   /** The TCP lanes with the peer; absent unless it is trusted and has a link. */
   lanes?: Lanes | null;
@@ -2467,7 +2465,7 @@ export interface PolicyVerdict {
   reason: string;
   /** What decided: `rule`, `default`, `sensitive`, `built_in`, `not_usable`, `not_offered`,
    * `unknown_requirement`, `second_requirement`, `bypasses_limits`, or `trust` between the two
-   * members. Older daemons omit it. */
+   * members. */
   decided_by?: string | null;
 }
 
@@ -3094,7 +3092,7 @@ export interface ServiceView {
   listed: boolean;
   /** Whether the service persists across restarts. */
   kept: boolean;
-  /** How it got into the list; absent if the daemon is too old to say. */
+  /** How it got into the list. */
   source?: ServiceSource | null;
   /** When the service was exposed. */
   since: string;
@@ -3119,10 +3117,8 @@ export interface Services {
   allow_roots?: Array<string>;
   /** The services whose callers stay with one member; absent if there is none. */
   sticky?: Array<string>;
-  /** The services that add secret headers; absent if the daemon is too old for that. */
+  /** The services that add secret headers; absent in what an assistant is shown. */
   header_files?: Array<HeaderFileView> | null;
-  /** Whether the daemon takes `replace`, which 0.3.0 does not. */
-  can_replace?: boolean;
   /** The services that every start takes from a setting, each with the source of that setting. */
   declared?: { [key: string]: ServiceSource };
 }
@@ -3490,7 +3486,7 @@ export interface ToolResult {
   schema: "homing.tool_result/v1";
   /** The server that was called. */
   server: string;
-  /** The agent that has answered, such as `gpu-1.research`. An older daemon does not say. */
+  /** The agent that has answered, such as `gpu-1.research`. */
   member?: string | null;
   /** That agent's node ID. */
   node_id?: string | null;

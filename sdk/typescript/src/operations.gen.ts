@@ -105,7 +105,7 @@ export interface Operations {
     input: Record<string, never>;
     result: models.KeyStatus;
   };
-  /** List the nodes that may be too old to accept a working key */
+  /** List the nodes that are too old to learn of a working key */
   key_support: {
     input: Record<string, never>;
     result: models.KeySupport;

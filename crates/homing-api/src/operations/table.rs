@@ -94,6 +94,9 @@ operations! {
     /// Get this agent's key certificate, and what waits for a confirmation
     KEY = GET "/v1/key" -> KeyStatus
         fn key_status() { node.key_status().await }
+    /// List the nodes that are too old to learn of a working key
+    KEY_SUPPORT = GET "/v1/key/support" -> KeySupport
+        fn key_support() { node.key_support().await }
     /// Confirm statements and memberships that an earlier key has signed
     KEY_CONFIRM = POST "/v1/key/confirm" ConfirmKey -> KeyConfirmation
         fn confirm_key(request) { node.confirm_key(&request).await }

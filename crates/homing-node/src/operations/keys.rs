@@ -1,14 +1,16 @@
-//! `key confirm`, and what `key retire` needs from a daemon.
+//! `key confirm`, and what `key protect` and `key retire` need from a daemon.
 
 use data_encoding::BASE64;
 use homing_api::keys::{
-    ConfirmKey, KeyConfirmation, KeyStatus, Retirement, UnconfirmedStatement, WithheldMembership,
+    ConfirmKey, KeyConfirmation, KeyStatus, KeySupport, OutdatedNode, Retirement,
+    UnconfirmedStatement, WithheldMembership,
 };
 use homing_api::peers::PeerSummary;
 use homing_api::{ApiError, Code, HOMING};
 use homing_control::agent::expect_answer;
+use homing_control::events::summary_of;
 use homing_control::key_watch;
-use homing_core::io::FleetCommand;
+use homing_core::io::{FleetCommand, MustUpgrade};
 use homing_core::{Agent, Answer, Command};
 use homing_types::UnverifiedRecord;
 use homing_types::fleet::FleetId;
@@ -85,6 +87,24 @@ impl Node {
         withheld.retain(|membership| means_fleet(&name, &membership.into()));
         let Some(first) = withheld.first() else { return Ok(None) };
         expect_one(&name, withheld.len()).map(|()| Some(first.fleet()))
+    }
+
+    /// Lists the known nodes that were refused for their older version, and so miss a new key.
+    ///
+    /// # Errors
+    /// Fails only if the node has stopped.
+    pub async fn key_support(&self) -> Result<KeySupport, ApiError> {
+        let now = self.now();
+        let refused = self.query(move |agent| agent.version_mismatches(now)).await?;
+        let mut views = self.views().await?;
+        views.retain(|view| refused.contains(&(view.node_id, MustUpgrade::Peer)));
+
+        let nodes = views.iter().map(|view| OutdatedNode {
+            label: summary_of(view).label(),
+            role: if view.neighbour { "relay" } else { "peer" }.into(),
+            node_id: Some(view.node_id),
+        });
+        Ok(KeySupport { nodes: nodes.collect(), ..KeySupport::default() })
     }
 
     /// Sends a retirement, given in base64, to every connected node that can read it.

@@ -174,6 +174,16 @@ fn a_retirement_is_signed_offline_and_published_by_any_agent() {
 }
 
 #[test]
+fn protect_does_not_wait_for_peers_that_are_away() {
+    let (_relay, url) = relay();
+    let (mut a, vault) = (agent("a", &url), Vault::new());
+    establish_trust(&agent("away", &url), &a, "a");
+    a.kill();
+    assert_eq!(a.json(&vault.protect(&[]))["changed"], true);
+    assert_eq!(a.json(&vault.protect(&["--force"]))["changed"], false);
+}
+
+#[test]
 fn a_program_that_serves_peers_gets_no_secret_of_a_root() {
     let (_relay, url) = relay();
     let (mut a, friend) = (Home::new(), agent("friend", &url));

@@ -2186,7 +2186,7 @@ class KeySupport(Model):
 
     schema = "homing.key_support/v1"
     nodes: list[OutdatedNode]
-    """The peers, relays and fleet members that are not known to accept a working key."""
+    """The known nodes that were lately refused because they run an older version."""
 
 
 @dataclasses.dataclass(frozen=True, kw_only=True)
@@ -2327,7 +2327,7 @@ class MissingSummary(Model):
     agent: MapAgent
     """The member."""
     reason: str
-    """`offline`, `denied`, `too_old` or `not_asked`."""
+    """`offline`, `denied` or `not_asked`."""
 
 
 @dataclasses.dataclass(frozen=True, kw_only=True)
@@ -2446,16 +2446,14 @@ class OutboxMessage(Model):
 
 @dataclasses.dataclass(frozen=True, kw_only=True)
 class OutdatedNode(Model):
-    """A node that cannot reach an agent with a working key, or whose version is unknown."""
+    """A node that learns of no new working key until it is upgraded."""
 
     label: str
     """Its name, or the best description that is known."""
     role: str
-    """`peer`, `relay`, `member`, or `fleet` for members that could not be listed."""
+    """`peer` or `relay`."""
     node_id: str | None = None
-    """Its node ID, if that is known."""
-    too_old: bool
-    """Whether it is known to be too old. Otherwise its version is unknown."""
+    """Its node ID."""
 
 
 @dataclasses.dataclass(frozen=True, kw_only=True)
@@ -2559,8 +2557,7 @@ class PeerDiagnosis(Model):
     candidates: list[str]
     """The peer's direct addresses, which only trusted peers report."""
     presence: Presence | None = None
-    """Whether the peer is there, which `path` cannot tell without a link. Older daemons omit
-    it."""
+    """Whether the peer is there, which `path` cannot tell without a link."""
     lanes: Lanes | None = None
     """The TCP lanes with the peer; absent unless it is trusted and has a link."""
     relay: str | None = None
@@ -2610,8 +2607,7 @@ class PeerStatus(Model):
     dht: bool
     """Whether the peer is in the DHT routing table."""
     presence: Presence | None = None
-    """Whether the peer is there, which `path` cannot tell without a link. Older daemons omit
-    it."""
+    """Whether the peer is there, which `path` cannot tell without a link."""
     lanes: Lanes | None = None
     """The TCP lanes with the peer; absent unless it is trusted and has a link."""
     relay: str | None = None
@@ -2763,7 +2759,7 @@ class PolicyVerdict(Model):
     decided_by: str | None = None
     """What decided: `rule`, `default`, `sensitive`, `built_in`, `not_usable`, `not_offered`,
     `unknown_requirement`, `second_requirement`, `bypasses_limits`, or `trust` between the
-    two members. Older daemons omit it."""
+    two members."""
 
 
 @dataclasses.dataclass(frozen=True, kw_only=True)
@@ -3290,7 +3286,7 @@ class ServiceView(Model):
     kept: bool
     """Whether the service persists across restarts."""
     source: ServiceSource | None = None
-    """How it got into the list; absent if the daemon is too old to say."""
+    """How it got into the list."""
     since: datetime
     """When the service was exposed."""
     streams: int
@@ -3317,9 +3313,7 @@ class Services(Model):
     sticky: list[str] = dataclasses.field(default_factory=list)
     """The services whose callers stay with one member; absent if there is none."""
     header_files: list[HeaderFileView] | None = None
-    """The services that add secret headers; absent if the daemon is too old for that."""
-    can_replace: bool = False
-    """Whether the daemon takes `replace`, which 0.3.0 does not."""
+    """The services that add secret headers; absent in what an assistant is shown."""
     declared: dict[str, ServiceSource] = dataclasses.field(default_factory=dict)
     """The services that every start takes from a setting, each with the source of that
     setting."""
@@ -3616,7 +3610,7 @@ class ToolResult(Model):
     server: str
     """The server that was called."""
     member: str | None = None
-    """The agent that has answered, such as `gpu-1.research`. An older daemon does not say."""
+    """The agent that has answered, such as `gpu-1.research`."""
     node_id: str | None = None
     """That agent's node ID."""
     result: dict[str, Any]

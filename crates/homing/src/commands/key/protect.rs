@@ -11,8 +11,9 @@ use std::path::{Path, PathBuf};
 
 use clap::Args;
 use homing_api::hint::shell_path;
+use homing_api::keys::OutdatedNode;
 use homing_api::{ApiError, Code, HOMING};
-use homing_types::{IdentityKey, RootKey, identity};
+use homing_types::{IdentityKey, NodeId, RootKey, identity};
 use serde::Serialize;
 use zeroize::Zeroizing;
 
@@ -35,6 +36,9 @@ pub(crate) struct ProtectArgs {
     recipient: Vec<String>,
     #[command(flatten)]
     unlock: UnlockArgs,
+    /// Go on although some peers or relays are too old to follow
+    #[arg(long)]
+    force: bool,
 }
 
 #[derive(Serialize)]
@@ -42,6 +46,7 @@ struct Protection {
     #[serde(flatten)]
     key: KeyFacts,
     backup: Option<String>,
+    outdated: Vec<OutdatedNode>,
     restart_needed: bool,
 }
 
@@ -52,10 +57,14 @@ pub(super) async fn run(session: &Session, args: &ProtectArgs) -> Outcome {
         .file
         .as_ref()
         .map(|file| if file.is_dir() { file.join("root.age") } else { file.clone() });
-    let key = match RootKey::of(&old) {
+    let (key, outdated) = match RootKey::of(&old) {
         Some(root) => {
             expect_replaceable(&path)?;
             let predecessor = history::predecessor(&session.home, old.node_id(), [])?;
+            let outdated = outdated(session, old.node_id()).await?;
+            if !args.force {
+                expect_none(&outdated)?;
+            }
             match &backup {
                 Some(backup) => back_up(session, args, backup, &old)?,
                 None => words::back_up(&root)?,
@@ -70,20 +79,21 @@ pub(super) async fn run(session: &Session, args: &ProtectArgs) -> Outcome {
             }
             let key = history::issue(&session.home, &root, predecessor)?;
             files::replace_key(&path, &key)?;
-            key
+            (key, outdated)
         }
         None => {
             match &backup {
                 Some(backup) => expect_earlier(args, backup, &old)?,
                 None => words::test(old.node_id())?,
             }
-            old.clone()
+            (old.clone(), Vec::new())
         }
     };
     let changed = old.certificate().is_none();
     let done = Protection {
         key: KeyFacts::of(&key, &path, Some(changed)),
         backup: backup.map(|backup| backup.display().to_string()),
+        outdated,
         restart_needed: super::needs_restart(session, &key, &path).await,
     };
     session.finish(&done, || vec![key.node_id().to_string()], || text(session, &done, changed))
@@ -126,6 +136,24 @@ fn expect_replaceable(path: &Path) -> Result<(), ApiError> {
         output::inform("warning: the key file has another hard link, which keeps the root");
     }
     Ok(())
+}
+
+/// Asks the daemon, if it runs, who cannot follow.
+async fn outdated(session: &Session, id: NodeId) -> Result<Vec<OutdatedNode>, ApiError> {
+    match super::daemon_of(session, id).await {
+        Some(client) => Ok(client.key_support().await?.nodes),
+        None => Ok(Vec::new()),
+    }
+}
+
+fn expect_none(outdated: &[OutdatedNode]) -> Result<(), ApiError> {
+    if outdated.is_empty() {
+        return Ok(());
+    }
+    let nodes: Vec<_> = outdated.iter().map(|it| format!("{} {}", it.role, it.label)).collect();
+    Err(ApiError::new(Code::VersionIncompatible, "some nodes would not learn of the working key")
+        .why(format!("they run an older version of Homing: {}", nodes.join(", ")))
+        .hint("upgrade them first, or add --force"))
 }
 
 /// Succeeds only once `backup` is durable and has been seen to hold the root.

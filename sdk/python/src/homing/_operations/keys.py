@@ -12,6 +12,10 @@ class KeyOperations(Operations):
         """Returns this agent's key certificate, and what waits for a confirmation."""
         return await self._call(models.KeyStatus, get("/v1/key"))
 
+    async def key_support(self) -> models.KeySupport:
+        """Lists the nodes that are too old to learn of a working key."""
+        return await self._call(models.KeySupport, get("/v1/key/support"))
+
     async def confirm_key(
         self, names: Iterable[str] = (), *, all: bool = False
     ) -> models.KeyConfirmation:

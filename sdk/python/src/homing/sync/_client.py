@@ -166,6 +166,7 @@ class Client(_client.Identity):
     wait_trusted = blocking(Async.wait_trusted)
 
     key_status = blocking(Async.key_status)
+    key_support = blocking(Async.key_support)
     confirm_key = blocking(Async.confirm_key)
     publish_retirement = blocking(Async.publish_retirement)
 
