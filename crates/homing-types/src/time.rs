@@ -97,7 +97,7 @@ impl FromStr for Wall {
     type Err = WallParseError;
 
     fn from_str(text: &str) -> Result<Self, WallParseError> {
-        let wall = text.parse::<Timestamp>().map_err(|_| WallParseError)?.wall;
+        let wall = read_in_cycles(text).ok_or(WallParseError)?;
 
         // The text must be the printed form, except that it may omit trailing zeros.
         let given = text.strip_suffix('Z').ok_or(WallParseError)?;
@@ -121,6 +121,14 @@ pub struct Now {
     pub mono: Mono,
     /// Wall clock, for signed lifetimes.
     pub wall: Wall,
+}
+
+/// Reads a date of any year, by moving it into the calendar's first cycle as `Display` does.
+fn read_in_cycles(text: &str) -> Option<Wall> {
+    let (year, rest) = text.split_once('-')?;
+    let years = year.parse::<u64>().ok()?.checked_sub(1970)?;
+    let within: Timestamp = format!("{}-{rest}", 1970 + years % 400).parse().ok()?;
+    (years / 400).checked_mul(CYCLE_MS)?.checked_add(within.wall.0).map(Wall)
 }
 
 fn micros(duration: Duration) -> u64 {
