@@ -275,7 +275,7 @@ fn is_at(url: &str, host: &str, port: u16) -> bool {
     })
 }
 
-pub(crate) fn alias_host(authority: &str, pin: &[u8; 32]) -> String {
+fn alias_host(authority: &str, pin: &[u8; 32]) -> String {
     let mut hash = Sha256::new();
     hash.update(pin);
     hash.update(authority.as_bytes());

@@ -13,7 +13,7 @@ use tokio::time::timeout;
 
 use crate::limits::{PROXY_FIRST_TUNNEL, PROXY_TIMEOUT};
 use crate::proxy;
-use crate::relay_book::{RelayBook, alias_host, bare_host};
+use crate::relay_book::{RelayBook, bare_host};
 use crate::relays::causes::NOT_REACHED;
 
 /// The label under which the relay protocol exports a secret from TLS (RFC 5705).
@@ -34,7 +34,6 @@ pub(crate) struct Socket {
     pub(crate) tcp: TcpHandle,
     /// How long it took to connect, which is at least a round trip.
     pub(crate) took: Duration,
-    dial: Dial,
 }
 
 /// The TCP socket beneath a connection's layers.
@@ -122,41 +121,28 @@ impl RelayServer {
             }
             None => Box::new(stream),
         };
-        Ok(Socket { stream, tcp, took: clock::since_boot().since(began), dial })
+        Ok(Socket { stream, tcp, took: clock::since_boot().since(began) })
     }
 
     /// Adds TLS if the relay's URL asks for it, and returns the secret that it exports for `context`.
     #[boxed]
     pub(crate) async fn secure(
         &self,
-        socket: Socket,
+        mut socket: Socket,
         context: &[u8],
     ) -> io::Result<(Socket, Option<[u8; 32]>)> {
         if !self.relay.url.starts_with("https:") {
             return Ok((socket, None));
         }
-        let Socket { dial, took, .. } = socket;
-        let error = match self.secure_as(&self.host, socket, context).await {
-            Ok(secured) => return Ok(secured),
-            Err(error) => error,
-        };
-        if is_about_certificate(&error) && self.book.in_use().contains(&self.relay) {
-            self.book.mistrusted.add(std::slice::from_ref(&self.relay));
-        }
-        // A balancer that routes by SNI may be set up to pass only the alias on to the relay.
-        let Some(pin) = self.relay.pin else { return Err(error) };
-        let Ok(socket) = self.connect(dial, Some(took)).await else { return Err(error) };
-        self.secure_as(&alias_host(self.authority(), &pin), socket, context).await.or(Err(error))
-    }
 
-    async fn secure_as(
-        &self,
-        name: &str,
-        mut socket: Socket,
-        context: &[u8],
-    ) -> io::Result<(Socket, Option<[u8; 32]>)> {
         let config = tls::client_config(self.book.verifier_for(self.relay.pin), &[]);
-        let stream = tls::connect(Arc::new(config), name, socket.stream).await?;
+        let stream = tls::connect(Arc::new(config), &self.host, socket.stream).await;
+        let stream = stream.inspect_err(|error| {
+            if is_about_certificate(error) && self.book.in_use().contains(&self.relay) {
+                self.book.mistrusted.add(std::slice::from_ref(&self.relay));
+            }
+        })?;
+
         let session = stream.get_ref().1;
         let secret = session.export_keying_material([0; 32], EXPORT_LABEL, Some(context)).ok();
         socket.stream = Box::new(stream);

@@ -262,8 +262,7 @@ async fn the_only_relay_is_kept_while_it_is_slow_and_turns_new_connections_away(
         let (at_a, _) = connect(&mut a, &mut b, 1, target).await;
         freeze.send_replace(true);
         a.transport.send(at_a.link, &Message::Ping(7));
-        // Each attempt tries the relay's name and then its alias.
-        refused.wait_for(|count| *count >= 4).await.unwrap();
+        refused.wait_for(|count| *count >= 2).await.unwrap();
         let error = a
             .until("the report", |event| match event {
                 TransportEvent::RelayDown { error, .. } => Some(error),
@@ -280,26 +279,24 @@ async fn the_only_relay_is_kept_while_it_is_slow_and_turns_new_connections_away(
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_pinned_relay_is_reached_through_a_filter_for_its_name_or_for_its_alias() {
+async fn a_pinned_relay_is_reached_through_a_filter_for_its_name() {
     let relay = Relay::start().await;
     let behind = relay.server.addr();
-    for allowed in ["localhost", ".homing.invalid"] {
-        let listener = tokio::net::TcpListener::bind("127.0.0.1:0").await.unwrap();
-        let url = format!("https://localhost:{}/", listener.local_addr().unwrap().port());
-        let filter = move |mut client: tokio::net::TcpStream| async move {
-            let mut hello = [0; 2_048];
-            let length = client.peek(&mut hello).await.unwrap_or(0);
-            if String::from_utf8_lossy(&hello[..length]).contains(allowed) {
-                let mut server = tokio::net::TcpStream::connect(behind).await.unwrap();
-                tokio::io::copy_bidirectional(&mut client, &mut server).await.ok();
-            }
-        };
-        tokio::spawn(async move {
-            while let Ok((client, _)) = listener.accept().await {
-                tokio::spawn(filter(client));
-            }
-        });
-        let relays = vec![RelayRef { url, ..relay.known.clone() }];
-        Peer::start(TransportConfig { relays, ..TransportConfig::default() }).await.online().await;
-    }
+    let listener = tokio::net::TcpListener::bind("127.0.0.1:0").await.unwrap();
+    let url = format!("https://localhost:{}/", listener.local_addr().unwrap().port());
+    let filter = move |mut client: tokio::net::TcpStream| async move {
+        let mut hello = [0; 2_048];
+        let length = client.peek(&mut hello).await.unwrap_or(0);
+        if String::from_utf8_lossy(&hello[..length]).contains("localhost") {
+            let mut server = tokio::net::TcpStream::connect(behind).await.unwrap();
+            tokio::io::copy_bidirectional(&mut client, &mut server).await.ok();
+        }
+    };
+    tokio::spawn(async move {
+        while let Ok((client, _)) = listener.accept().await {
+            tokio::spawn(filter(client));
+        }
+    });
+    let relays = vec![RelayRef { url, ..relay.known.clone() }];
+    Peer::start(TransportConfig { relays, ..TransportConfig::default() }).await.online().await;
 }
