@@ -230,7 +230,6 @@ mod tests {
         assert_eq!(report.total(true).to_string(), "0 passed, 1 failed, 1 skipped");
         let named = "  CI must not skip browser tests: chromium is not installed";
         assert_eq!(report.failures(true), ["failed: browser tests", named]);
-        assert!(is_expected("limits: the old release applies them"));
     }
 
     #[test]

@@ -52,10 +52,10 @@ fn a_wrong_or_missing_area_is_refused_with_the_names() {
 
 #[test]
 fn a_test_without_a_row_and_a_row_without_a_test_are_errors() {
-    let renamed = [&NAMES[..4], &["z::other"]].concat();
+    let renamed = [&NAMES[..3], &["z::other"]].concat();
     let error = assign("", &renamed).unwrap_err().to_string();
     assert!(error.contains("add `a/tests z::other` to an area"), "{error}");
-    assert!(error.contains(":6: no test is left for `a/tests y::`"), "{error}");
+    assert!(error.contains(":5: no test is left for `a/tests y::`"), "{error}");
 }
 
 #[test]

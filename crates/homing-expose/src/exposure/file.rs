@@ -238,7 +238,7 @@ mod tests {
     }
 
     #[test]
-    fn default_options_are_stored_as_the_first_release_reads_them() {
+    fn options_that_are_not_set_are_left_out() {
         let dir = tempfile::tempdir().unwrap();
         let path = dir.path().join("services.json");
         write(&path, vec![entry("a")]).unwrap();

@@ -261,7 +261,7 @@ fn what_a_retired_relay_confirmed_stands_until_its_key_is_declared_stolen() {
 }
 
 #[test]
-fn an_inviter_cannot_confirm_or_administer_and_older_readers_see_it_dismissed() {
+fn an_inviter_cannot_confirm_or_administer_and_is_stored_beside_a_dismissal() {
     let mut ledger = ledger();
     let notice = add_inviter(&mut ledger);
     let member = join(&mut ledger, ROOT, SECRET, None);

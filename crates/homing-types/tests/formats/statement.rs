@@ -150,13 +150,13 @@ proptest! {
 }
 
 #[test]
-fn a_deference_survives_signing_and_is_no_readable_requirement_for_older_versions() {
+fn a_deference_survives_signing_and_cannot_be_read_as_a_requirement() {
     use homing_types::attestation::Requirement;
     use homing_types::statement::Deference;
 
     #[derive(minicbor::Decode)]
     #[cbor(map)]
-    struct OldCondition {
+    struct Condition {
         #[n(19)]
         _requirement: Option<Requirement>,
     }
@@ -166,12 +166,12 @@ fn a_deference_survives_signing_and_is_no_readable_requirement_for_older_version
         let read = UnverifiedStatement::parse(signed.bytes()).unwrap().verify(now()).unwrap();
         assert_eq!((read.deference(), read.requirement()), (deference, Ok(requirement)));
         let (payload, _) = sign1::parse(signed.bytes(), 1_000).unwrap();
-        assert!(cbor::decode::<OldCondition>(payload, 1_000).is_err());
+        assert!(cbor::decode::<Condition>(payload, 1_000).is_err());
     }
 }
 
 #[test]
-fn a_grant_that_defers_on_joining_is_a_plain_one_for_older_versions_and_narrows_in_its_room() {
+fn a_grant_that_defers_on_joining_has_a_field_of_its_own_and_narrows_in_its_room() {
     use homing_types::attestation::Requirement;
     use homing_types::statement::Deference;
 

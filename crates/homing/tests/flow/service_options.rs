@@ -129,7 +129,7 @@ fn only_a_relative_path_needs_the_current_directory() {
 }
 
 #[test]
-fn a_declaration_has_the_text_that_the_last_release_gives_it() {
+fn a_declaration_is_saved_with_its_options_in_one_order() {
     let home = Home::offline();
     let file = header_file(&home);
     home.json(&["config", "set", "expose", &format!("web=1 --header-file {file} --sticky")]);

@@ -155,26 +155,3 @@ fn an_ephemeral_members_record_lasts_while_it_runs_and_minutes_longer() {
     fleet.world.run_for(secs(35 * 60));
     assert_eq!(kept(&fleet), before);
 }
-
-#[test]
-fn a_leaf_gossips_with_a_relay_that_knows_no_leaves() {
-    use crate::message::{Hello, Message};
-
-    let (mut fleet, _) = Fleet::idle(behind_relay);
-    let link = fleet.world.view(DB, 9).unwrap().links[0].link;
-    let old = Hello {
-        version: crate::message::MESH_VERSION,
-        record: fleet.world.agent(9).own_record().unwrap().bytes().to_vec(),
-        proof: None,
-        public: Some(true),
-        software: None,
-        dht: Some(true),
-        brief: None,
-        leaf: None,
-        pace: None,
-        seen: None,
-    };
-    fleet.world.inject(DB, link, Message::Hello(old));
-    fleet.world.run_for(secs(5));
-    assert!(fleet.world.heard(DB, link).iter().any(|m| matches!(m, Message::Gossip(_))));
-}
