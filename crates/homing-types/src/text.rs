@@ -12,14 +12,11 @@ use encoding_rs::{Encoding, UTF_8};
 /// # Errors
 /// Returns [`EncodingError`] if the file is damaged or has another encoding.
 pub fn decode(bytes: &[u8]) -> Result<Cow<'_, str>, EncodingError> {
-    // These would decode without an error, to a text in which every other character is a zero.
-    if matches!(bytes, [0, ..] | [_, 0, ..] | [0xff, 0xfe, 0, 0, ..]) {
-        return Err(EncodingError::Zeros);
-    }
-
     let (encoding, mark_len) = Encoding::for_bom(bytes).unwrap_or((UTF_8, 0));
     match encoding.decode_without_bom_handling_and_without_replacement(&bytes[mark_len..]) {
+        Some(text) if text.contains('\0') => Err(EncodingError::Zeros),
         Some(text) => Ok(text),
+        None if encoding == UTF_8 && bytes.contains(&0) => Err(EncodingError::Zeros),
         None if encoding == UTF_8 => {
             let (before, rest) = bytes.split_at(Encoding::utf8_valid_up_to(bytes));
             let line = 1 + before.iter().filter(|b| **b == b'\n').count();
@@ -44,8 +41,10 @@ pub fn has_mark(bytes: &[u8]) -> bool {
 /// An error decoding a text file.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum EncodingError {
-    /// The first character of the file contains a zero byte.
-    #[error("it has zero bytes, as in UTF-16 without a byte-order mark, UTF-32 or a binary file")]
+    /// The file contains zeros, which no text does. PowerShell's `>>` appends UTF-16 to any file.
+    #[error(
+        "it has zero bytes, as in UTF-16 without a byte-order mark or after UTF-8, UTF-32 or a binary file"
+    )]
     Zeros,
     /// The file contains an incomplete UTF-16 character.
     #[error("it contains invalid UTF-16")]
@@ -89,6 +88,7 @@ mod tests {
         assert_eq!(decode(latin), Err(EncodingError::Other { line: 2, byte: 0xe4 }));
         let unmarked = saved_as_utf_16("name = 1", u16::to_le_bytes);
         assert_eq!(decode(&unmarked), Err(EncodingError::Zeros));
+        assert_eq!(decode(&[b"a = 1\n", &unmarked[..]].concat()), Err(EncodingError::Zeros));
         assert_eq!(decode(b"\xff\xfea\0b"), Err(EncodingError::Damaged));
         assert_eq!(decode(b"\xff\xfe\x3d\xd8"), Err(EncodingError::Damaged), "half an emoji");
         assert_eq!(decode(b"\xff\xfe\0\0a\0\0\0"), Err(EncodingError::Zeros));

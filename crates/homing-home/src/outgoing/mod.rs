@@ -23,6 +23,7 @@ use std::io::{self, Seek};
 use std::path::Path;
 
 use homing_types::text;
+use zeroize::Zeroizing;
 
 pub use self::excludes::Excludes;
 use self::in_use::InUse;
@@ -49,7 +50,14 @@ impl Secrets {
     #[must_use]
     pub fn in_bytes(&self, bytes: &[u8]) -> Option<Secret> {
         let decoded = text::decode(bytes);
-        let bytes = decoded.as_deref().map_or(bytes, str::as_bytes);
+        self.in_decoded(decoded.as_deref().map_or(bytes, str::as_bytes)).or_else(|| {
+            // Secrets are ASCII, so this finds them in any Unicode encoding, and in a mix of them.
+            let narrowed = || bytes.iter().copied().filter(|byte| *byte != 0).collect::<Vec<_>>();
+            self.in_decoded(&Zeroizing::new(bytes.contains(&0).then(narrowed)?))
+        })
+    }
+
+    fn in_decoded(&self, bytes: &[u8]) -> Option<Secret> {
         formats::secret_in(bytes)
             .or_else(|| self.in_use.iter().find_map(|file| file.secret_in(bytes)))
             .or_else(|| formats::personal_secret_in(bytes).filter(|_| !self.is_for_one_peer))

@@ -5,7 +5,7 @@ use std::io::{self, Read};
 use std::os::unix::fs::OpenOptionsExt;
 use std::path::Path;
 
-use homing_types::text::{self, EncodingError};
+use homing_types::text;
 
 /// How much of a binary file is read, so that models and images cost little.
 const BINARY_BYTES_MAX: u64 = 16 * 1_024;
@@ -22,8 +22,7 @@ pub(super) fn read_start(file: &File) -> io::Result<Vec<u8>> {
     let count = file.take(BINARY_BYTES_MAX).read_to_end(&mut bytes)?;
     // The last character may be cut.
     let is_utf_8 = || str::from_utf8(&bytes).err().is_none_or(|error| error.error_len().is_none());
-    let may_be_utf_16 =
-        || text::has_mark(&bytes) || text::decode(&bytes) == Err(EncodingError::Zeros);
+    let may_be_utf_16 = || text::has_mark(&bytes) || bytes[..2].contains(&0);
     if count as u64 == BINARY_BYTES_MAX && (is_utf_8() || may_be_utf_16()) {
         file.take(TEXT_BYTES_MAX - BINARY_BYTES_MAX).read_to_end(&mut bytes)?;
     }

@@ -20,6 +20,9 @@ fn keys_are_recognised_however_they_were_saved() {
                 serde_json::json!({ "saved": text }).to_string().into_bytes(),
                 format!("\u{feff}{text}").encode_utf16().flat_map(u16::to_le_bytes).collect(),
                 [b"caf\xe9 ", text.as_bytes()].concat(),
+                b"notes\n".iter().copied().chain(text.bytes().flat_map(|it| [it, 0])).collect(),
+                [b"\xff\xfea\0", text.as_bytes()].concat(),
+                text.chars().flat_map(|it| u32::from(it).to_be_bytes()).collect(),
             ] {
                 assert_eq!(Secrets::default().in_bytes(&bytes), Some(secret), "{text}");
             }

@@ -1,5 +1,6 @@
 //! Parses a header file: `Name: value` on each line, as for `curl --header @FILE`.
 
+use homing_types::text::EncodingError;
 use hyper::HeaderMap;
 use hyper::header::{HeaderName, HeaderValue};
 
@@ -20,6 +21,8 @@ pub(crate) struct SecretHeaders(pub(super) HeaderMap);
 pub(super) enum SyntaxError {
     #[error("it has no headers")]
     Empty,
+    #[error("{}", EncodingError::Zeros)]
+    Zeros,
     #[error("it has more than {HEADERS_MAX} headers")]
     TooMany,
     #[error("line {0} does not have the form Name: value")]
@@ -37,6 +40,10 @@ pub(super) enum SyntaxError {
 pub(super) fn parse(bytes: &[u8]) -> Result<SecretHeaders, SyntaxError> {
     // A comment may be in any code page.
     let text = homing_types::text::decode_lossy(bytes);
+    if text.contains('\0') {
+        return Err(SyntaxError::Zeros);
+    }
+
     let text = text.replace("\r\n", "\n");
     let mut headers = HeaderMap::new();
     for (number, line) in (1..).zip(text.split(['\n', '\r'])) {
