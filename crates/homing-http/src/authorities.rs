@@ -4,7 +4,7 @@
 //! The files are first read when a certificate needs them, so a node with pinned relays never pays
 //! for them. They are read again after a failure, so installing an authority needs no restart.
 //!
-//! rustls-native-certs reads the files. rustls-platform-verifier is not used: on Linux it lets these
+//! rustls-native-certs reads the directories. rustls-platform-verifier is not used: on Linux it lets these
 //! variables replace the system's authorities, takes them only from the environment and not from an
 //! earlier start, and reads the files once.
 
@@ -17,6 +17,7 @@ use parking_lot::Mutex;
 use rustls::client::WebPkiServerVerifier;
 use rustls::client::danger::{HandshakeSignatureValid, ServerCertVerified, ServerCertVerifier};
 use rustls::crypto::{self, WebPkiSupportedAlgorithms};
+use rustls::pki_types::pem::PemObject;
 use rustls::pki_types::{CertificateDer, ServerName, UnixTime};
 use rustls::{
     CertificateError, DigitallySignedStruct, Error, OtherError, RootCertStore, SignatureScheme,
@@ -88,12 +89,11 @@ impl Authorities {
     /// See [`AuthorityError`].
     pub fn check(&self) -> Result<(), AuthorityError> {
         let Some(path) = &self.file else { return Ok(()) };
-        let found = load_certs_from_paths(Some(path), None);
-        if found.certs.iter().any(is_authority) {
-            return Ok(());
-        }
-        let reason = found.errors.first().map(ToString::to_string);
-        let reason = reason.unwrap_or_else(|| "the file contains no certificates".to_owned());
+        let reason = match certificates_in(path) {
+            Ok(found) if found.iter().any(is_authority) => return Ok(()),
+            Ok(_) => "the file contains no certificates".to_owned(),
+            Err(error) => error.to_string(),
+        };
         Err(AuthorityError { path: path.clone(), is_saved: self.is_saved, reason })
     }
 
@@ -110,7 +110,7 @@ impl Authorities {
     /// Reads the files. Unreadable ones are skipped, as OpenSSL does.
     fn local(&self) -> Vec<CertificateDer<'static>> {
         let system = openssl_probe::probe();
-        let file = |path: &Path| load_certs_from_paths(Some(path), None).certs;
+        let file = |path: &Path| certificates_in(path).unwrap_or_default();
         let dir = |path: &Path| load_certs_from_paths(None, Some(path)).certs;
         let files = system.cert_file.iter().chain(&self.file).flat_map(|path| file(path));
         let dirs = system.cert_dir.iter().chain(&self.dirs).flat_map(|path| dir(path));
@@ -193,6 +193,11 @@ pub fn foreign_name(certificate: &CertificateDer<'_>, host: &ServerName<'_>) -> 
 /// Returns whether a certificate names itself as its issuer.
 fn is_self_signed(certificate: &CertificateDer<'_>) -> bool {
     webpki::EndEntityCert::try_from(certificate).is_ok_and(|leaf| leaf.issuer() == leaf.subject())
+}
+
+fn certificates_in(path: &Path) -> std::io::Result<Vec<CertificateDer<'static>>> {
+    let pem = homing_types::text::decode_pem(&std::fs::read(path)?);
+    Ok(CertificateDer::pem_slice_iter(pem.as_bytes()).flatten().collect())
 }
 
 fn is_authority(certificate: &CertificateDer<'_>) -> bool {

@@ -11,7 +11,7 @@ use std::sync::Arc;
 
 use homing_http::tls::server_config;
 use homing_os::clock::wall;
-use homing_types::Wall;
+use homing_types::{Wall, text};
 use parking_lot::Mutex;
 use rustls::pki_types::pem::PemObject;
 use rustls::pki_types::{CertificateDer, PrivateKeyDer};
@@ -139,16 +139,20 @@ fn certified_key(chain: &Path, key: &Path) -> Result<Arc<CertifiedKey>, RelayErr
     if size > CERTIFICATE_FILE_BYTES_MAX {
         return Err(refused(chain, format!("the file is too large ({size} bytes)")));
     }
-    let certificates: Vec<_> = CertificateDer::pem_file_iter(chain)
-        .and_then(Iterator::collect)
+    let certificates: Vec<_> = CertificateDer::pem_slice_iter(read_pem(chain)?.as_bytes())
+        .collect::<Result<_, _>>()
         .map_err(|e| refused(chain, e))?;
     if certificates.is_empty() {
         return Err(refused(chain, "the file contains no certificate"));
     }
-    let key = PrivateKeyDer::from_pem_file(key)
+    let key = PrivateKeyDer::from_pem_slice(read_pem(key)?.as_bytes())
         .map_err(|e| refused(key, format!("no private key: {e}")))?;
     let certified = CertifiedKey::from_der(certificates, key, &homing_http::tls::provider());
     certified.map(Arc::new).map_err(|e| refused(chain, e))
+}
+
+pub(crate) fn read_pem(path: &Path) -> Result<String, RelayError> {
+    fs::read(path).map(|bytes| text::decode_pem(&bytes)).map_err(|e| refused(path, e))
 }
 
 /// Generates a certificate and writes it atomically.
@@ -205,6 +209,16 @@ mod tests {
         assert_eq!(first, second);
         assert!(check(&tls, first).is_ok());
         assert_matches!(check(&tls, Some([0; 32])), Err(RelayError::Pin));
+    }
+
+    #[test]
+    fn a_chain_that_was_joined_from_files_with_byte_order_marks_is_whole() {
+        let dir = tempfile::tempdir().unwrap();
+        let path = dir.path().join("chain.pem");
+        let made = rcgen::generate_simple_self_signed(["relay".to_owned()]).unwrap();
+        let parts = [made.cert.pem(), made.cert.pem(), made.signing_key.serialize_pem()];
+        fs::write(&path, parts.map(|part| format!("\u{feff}{part}")).concat()).unwrap();
+        assert_eq!(certified_key(&path, &path).unwrap().cert.len(), 2);
     }
 
     #[test]

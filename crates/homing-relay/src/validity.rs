@@ -7,12 +7,14 @@ use homing_types::time::Timestamp;
 use rustls::pki_types::CertificateDer;
 use rustls::pki_types::pem::PemObject;
 
+use crate::certificate::read_pem;
+
 const TAG_VERSION: u8 = 0xa0;
 const TAG_UTC_TIME: u8 = 0x17;
 
 /// Returns the end of the first certificate in a PEM file.
 pub fn end_of_file(chain: &Path) -> Option<Wall> {
-    not_after(&CertificateDer::from_pem_file(chain).ok()?)
+    not_after(&CertificateDer::from_pem_slice(read_pem(chain).ok()?.as_bytes()).ok()?)
 }
 
 /// Follows the layout in section 4.1 of RFC 5280.

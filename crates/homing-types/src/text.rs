@@ -32,6 +32,18 @@ pub fn decode_lossy(bytes: &[u8]) -> Cow<'_, str> {
     UTF_8.decode(bytes).0
 }
 
+/// Decodes a PEM file, of which only the ASCII lines matter.
+///
+/// Files that were joined with `cat` or `>>` keep their marks and their encodings, and a PEM parser
+/// would silently skip the block behind one.
+#[must_use]
+pub fn decode_pem(bytes: &[u8]) -> String {
+    let ascii = bytes.iter().filter(|byte| matches!(byte, 1..0x80));
+    let ascii: String = ascii.copied().map(char::from).collect();
+    let lines = ascii.split(['\n', '\r']).map(str::trim).filter(|line| !line.is_empty());
+    lines.flat_map(|line| [line, "\n"]).collect()
+}
+
 /// Returns whether a file starts with a byte-order mark.
 #[must_use]
 pub fn has_mark(bytes: &[u8]) -> bool {
@@ -80,6 +92,15 @@ mod tests {
                 assert_eq!(decode_lossy(bytes), text, "{bytes:02x?}");
             }
         }
+    }
+
+    #[test]
+    fn joined_pem_files_keep_every_block() {
+        let block = "-----BEGIN A-----\nQQ==\n-----END A-----\n";
+        let marked = format!("\u{feff}{block}");
+        let wide = saved_as_utf_16(&marked, u16::to_le_bytes);
+        let joined = [marked.as_bytes(), &wide, marked.as_bytes()].concat();
+        assert_eq!(decode_pem(&joined), block.repeat(3));
     }
 
     #[test]

@@ -53,11 +53,7 @@ pub fn authorities_from_pem(pem: &[u8]) -> Result<Vec<Vec<u8>>, EvidenceError> {
     if Certificate::from_der(pem).is_ok() {
         return Ok(vec![pem.to_vec()]);
     }
-    // Only the ASCII lines matter, so comments in a legacy encoding do no harm.
-    let text = homing_types::text::decode_lossy(pem);
-    // Files that were joined with `cat` keep their byte-order marks.
-    let lines = text.split(['\n', '\r', '\u{feff}']).map(str::trim);
-    let pem = lines.collect::<Vec<_>>().join("\n");
+    let pem = homing_types::text::decode_pem(pem);
     let certificates: Result<Vec<_>, _> = CertificateDer::pem_slice_iter(pem.as_bytes())
         .map(|found| found.map(|der| der.to_vec()))
         .collect();

@@ -138,9 +138,11 @@ pub fn certificates(contents: &[u8]) -> Result<Vec<Vec<u8>>, VerifyError> {
 /// Decodes every block of a PEM file. Anything else is returned unchanged as a single block.
 pub(crate) fn pem_blocks(contents: &[u8]) -> Result<Vec<Vec<u8>>, VerifyError> {
     const BEGIN: &str = "-----BEGIN ";
-    let Some(text) = text::decode(contents).ok().filter(|text| text.contains(BEGIN)) else {
+    let is_der = X509Certificate::from_der(contents).is_ok();
+    let text = text::decode_pem(contents);
+    if is_der || !text.contains(BEGIN) {
         return Ok(vec![contents.to_vec()]);
-    };
+    }
     let decode =
         |block: &str| reader::base64(block.split_once("-----")?.1.split_once("-----END ")?.0);
     let blocks: Option<_> = text.split(BEGIN).skip(1).map(decode).collect();

@@ -190,6 +190,7 @@ fn issuer(invitation: PublicKey, request: &TrustIssuer) -> Result<Issuer, ApiErr
     }
     issuer.keys_url.clone_from(&request.keys_url);
     if let Some(pem) = &request.authorities {
+        let pem = homing_types::text::decode_pem(pem.as_bytes());
         let certificates = CertificateDer::pem_slice_iter(pem.as_bytes()).flatten();
         issuer.authorities = certificates.map(|der| der.to_vec().into()).collect();
         if issuer.authorities.is_empty() {
