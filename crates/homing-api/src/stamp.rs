@@ -20,20 +20,22 @@ impl Stamp {
         Self(Wall(0).after(SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default()))
     }
 
-    /// Parses a date, or a duration that is counted back from now. A bare number is a duration.
+    /// Parses a date, or a duration that is counted back from now. A bare number is a duration
+    /// unless it is a date, such as `20261121`, or Unix time.
     ///
     /// # Errors
     /// `usage` if the text is neither.
     pub fn parse_since(text: &str) -> Result<Self, ApiError> {
-        let problem = match (parse_duration(text), text.parse::<Timestamp>()) {
-            (Ok(age), _) => {
+        let starts_with_year = text.split_once('-').is_some_and(|(year, _)| year.len() == 4);
+        let problem = match (text.parse::<Timestamp>(), parse_duration(text)) {
+            (Ok(date), _) => return Ok(Self(date.wall)),
+            (_, Ok(age)) => {
                 return Ok(Self(Wall(Self::now().0.0.saturating_sub(Wall(0).after(age).0))));
             }
-            (_, Ok(date)) => return Ok(Self(date.wall)),
-            (Err(error), Err(TimestampError::Format)) => {
+            (Err(TimestampError::Format), Err(error)) if !starts_with_year => {
                 format!("{error}; a date such as 2026-11-21 also works")
             }
-            (_, Err(error)) => error.to_string(),
+            (Err(error), _) => error.to_string(),
         };
         Err(ApiError::new(Code::Usage, problem))
     }
@@ -95,6 +97,11 @@ mod tests {
         let since = Stamp::parse_since;
         assert_eq!(since("2026-11-21 04:00+01:00"), Ok(Stamp(Wall(1_795_230_000_000))));
         assert_eq!(crate::words::age(since("2 days").unwrap()), "2d");
+        assert_eq!(since("20261121"), since("2026-11-21"));
+        assert_eq!(since("1795230000"), Ok(Stamp(Wall(1_795_230_000_000))));
+        assert_eq!(since("@0"), Ok(Stamp(Wall(0))));
+        assert_eq!(crate::words::age(since("172800").unwrap()), "2d");
+        assert!(since("2026-02-30").unwrap_err().message.starts_with("expected a valid date"));
         assert!(since("01/02/2026").unwrap_err().message.contains("such as 2026-11-21"));
     }
 

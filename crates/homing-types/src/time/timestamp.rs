@@ -27,7 +27,9 @@ pub struct Timestamp {
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum TimestampError {
     /// The text is not in a supported format, or the date does not exist.
-    #[error("expected a valid date, such as 2026-11-21 or 2026-11-21T03:00:00Z")]
+    #[error(
+        "expected a valid date, such as 2026-11-21, 2026-11-21T03:00:00Z or 2026-11-21T04:00+01:00"
+    )]
     Format,
     /// The time is before 1970 or after 9999, in UTC.
     #[error("the date must be in the years 1970 to 9999")]
@@ -62,9 +64,12 @@ impl FromStr for Timestamp {
 }
 
 /// Parses Unix time. For the years 2001 to 2286, the number of digits determines the unit.
+/// An earlier time is in seconds, and needs the `@`.
 fn unix_ms(text: &str) -> Option<u64> {
-    let text = text.trim_prefix('@');
-    let (whole, fraction) = text.split_once('.').unwrap_or((text, ""));
+    let number = text.trim_prefix('@');
+    let (whole, fraction) = number.split_once('.').unwrap_or((number, ""));
+    let width = if text.starts_with('@') && !whole.is_empty() { 10 } else { 0 };
+    let whole = format!("{whole:0>width$}");
     let digits = format!("{whole}{fraction}000");
     if !matches!(whole.len(), 10 | 13 | 16 | 19) || !digits.bytes().all(|b| b.is_ascii_digit()) {
         return None;
