@@ -28,9 +28,12 @@ pub(super) fn document(path: &Path) -> Result<DocumentMut, ConfigError> {
         }
         read => read?,
     };
-    text.parse().map_err(|e: toml_edit::TomlError| ConfigError::Syntax {
-        path: path.into(),
-        message: e.to_string().trim_end().to_owned(),
+    text.parse().map_err(|error: toml_edit::TomlError| {
+        // The parser's own text quotes the line, which may set a secret.
+        let start = error.span().map_or(0, |span| span.start);
+        let line = 1 + text.bytes().take(start).filter(|byte| *byte == b'\n').count();
+        let message = format!("line {line}: {}", error.message().trim_end());
+        ConfigError::Syntax { path: path.into(), message }
     })
 }
 

@@ -129,6 +129,8 @@ fn a_bad_value_names_key_value_and_reason() {
 fn invalid_toml_is_refused_with_its_line() {
     let error = refusal("name = \n");
     assert!(error.contains("not valid TOML") && error.contains("line 1"), "{error}");
+    let error = refusal("a = 1\notlp.headers = \"Authorization=Bearer s3cret\n");
+    assert!(error.contains("line 2") && !error.contains("s3cret"), "{error}");
     assert!(refusal("a = 1\na = 2").contains("not valid TOML"));
 }
 
