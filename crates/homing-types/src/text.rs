@@ -14,7 +14,8 @@ use encoding_rs::{Encoding, UTF_8};
 pub fn decode(bytes: &[u8]) -> Result<Cow<'_, str>, EncodingError> {
     let (encoding, mark_len) = Encoding::for_bom(bytes).unwrap_or((UTF_8, 0));
     match encoding.decode_without_bom_handling_and_without_replacement(&bytes[mark_len..]) {
-        Some(text) if text.contains('\0') => Err(EncodingError::Zeros),
+        // C programs may save the zero that ends a string.
+        Some(text) if text.trim_end_matches('\0').contains('\0') => Err(EncodingError::Zeros),
         Some(text) => Ok(text),
         None if encoding == UTF_8 && bytes.contains(&0) => Err(EncodingError::Zeros),
         None if encoding == UTF_8 => {
