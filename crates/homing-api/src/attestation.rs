@@ -12,7 +12,7 @@ use crate::peers::PeerSummary;
 use crate::schema::{Schema, described};
 use crate::stamp::Stamp;
 
-/// The value of [`ConditionalApproval::require`] that removes a requirement.
+/// The value of an approval's `require` that removes a requirement.
 pub const NO_REQUIREMENT: &str = "none";
 
 /// Returns the measurements to show: in numeric order, and without the registers that are unused.
