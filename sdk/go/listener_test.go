@@ -9,6 +9,7 @@ import (
 	"net/http"
 	"net/http/httptest"
 	"testing"
+	"time"
 
 	"agent.internal/homing"
 	"agent.internal/homing/homingtest"
@@ -27,6 +28,16 @@ func TestServers(t *testing.T) {
 		defer response.Body.Close()
 		body, err := io.ReadAll(response.Body)
 		return string(body), err
+	}
+	// A caller of a closed service waits for its restart, for as long as a request may take to finish.
+	isServed := func(service string) bool {
+		ctx, cancel := context.WithTimeout(ctx, 2*time.Second)
+		defer cancel()
+		conn, err := planner.Client.Dial(ctx, "worker", service)
+		if err == nil {
+			conn.Close()
+		}
+		return err == nil
 	}
 	// Each function offers a handler as a service of a group, until the result is closed.
 	ways := map[string]func(service, group string, handler http.HandlerFunc) (io.Closer, error){
@@ -61,11 +72,8 @@ func TestServers(t *testing.T) {
 			service, closers := way+"-slow", make(chan io.Closer, 1)
 			closers <- must(offer(service, "pool", func(w http.ResponseWriter, _ *http.Request) {
 				(<-closers).Close()
-				for err := error(nil); err == nil; {
-					var conn net.Conn
-					if conn, err = planner.Client.Dial(ctx, "worker", service); err == nil {
-						conn.Close()
-					}
+				for isServed(service) {
+					time.Sleep(10 * time.Millisecond)
 				}
 				fmt.Fprint(w, "finished")
 			}))(t)

@@ -2,4 +2,4 @@ import sys
 
 import httpx
 
-print(httpx.post(sys.argv[1], content='hello').text)
+print(httpx.post(sys.argv[1], content='hello', timeout=60).text)
