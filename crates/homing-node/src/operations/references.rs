@@ -404,7 +404,7 @@ impl Node {
             return Ok(true);
         }
         if content.has_fleet().await {
-            // A node that is no tracker returns nothing by itself, but answers when it is asked.
+            // Only a tracker returns references unasked, but any node answers a lookup.
             let _ = self.look_up_reference(name.as_str(), key.clone(), OWNER_LOOKUP_TIMEOUT).await;
         }
         content.find_for_certain(self.node_id(), name.as_str()).await?;
