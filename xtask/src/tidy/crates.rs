@@ -8,7 +8,7 @@ use super::{File, Tree};
 /// A crate follows all that it uses. The names lack their prefix `homing-`.
 const MAY_USE: &[(&str, &[&str])] = &[
     ("types", &[]),
-    ("http", &[]),
+    ("http", &["types"]),
     ("congestion", &[]),
     ("memory", &[]),
     ("dht", &["types"]),
