@@ -138,9 +138,10 @@ pub fn certificates(contents: &[u8]) -> Result<Vec<Vec<u8>>, VerifyError> {
 /// Decodes every block of a PEM file. Anything else is returned unchanged as a single block.
 pub(crate) fn pem_blocks(contents: &[u8]) -> Result<Vec<Vec<u8>>, VerifyError> {
     const BEGIN: &str = "-----BEGIN ";
-    let is_der = X509Certificate::from_der(contents).is_ok();
+    // A binary file may contain PEM, as a quote does. No text has these control characters.
+    let is_binary = contents.iter().any(|byte| matches!(byte, 1..=6));
     let text = text::decode_pem(contents);
-    if is_der || !text.contains(BEGIN) {
+    if is_binary || !text.contains(BEGIN) {
         return Ok(vec![contents.to_vec()]);
     }
     let decode =
