@@ -139,7 +139,7 @@ pub fn certificates(contents: &[u8]) -> Result<Vec<Vec<u8>>, VerifyError> {
 pub(crate) fn pem_blocks(contents: &[u8]) -> Result<Vec<Vec<u8>>, VerifyError> {
     const BEGIN: &str = "-----BEGIN ";
     // A binary file may contain PEM, as a quote does. No text has these control characters.
-    let is_binary = contents.iter().any(|byte| matches!(byte, 1..=6));
+    let is_binary = text::decode_lossy(contents).contains(|c| matches!(c, '\u{1}'..='\u{6}'));
     let text = text::decode_pem(contents);
     if is_binary || !text.contains(BEGIN) {
         return Ok(vec![contents.to_vec()]);
@@ -189,4 +189,24 @@ pub(crate) fn validity(certificate: &X509Certificate<'_>) -> (Wall, Wall) {
 
 fn wall(time: ASN1Time) -> Wall {
     Wall(u64::try_from(time.timestamp()).unwrap_or(0).saturating_mul(1_000))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    const BLOCK: &str = "-----BEGIN A-----\nQQ==\n-----END A-----\n";
+
+    #[test]
+    fn a_comment_in_utf_16_does_not_make_a_file_binary() {
+        let text = format!("\u{feff}# корень\n{BLOCK}");
+        let saved: Vec<_> = text.encode_utf16().flat_map(u16::to_le_bytes).collect();
+        assert_eq!(pem_blocks(&saved).unwrap(), [b"A"]);
+    }
+
+    #[test]
+    fn a_binary_file_that_contains_pem_is_left_whole() {
+        let quote = [&[4, 0], BLOCK.as_bytes()].concat();
+        assert_eq!(pem_blocks(&quote).unwrap(), [quote]);
+    }
 }
