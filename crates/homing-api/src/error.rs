@@ -213,6 +213,13 @@ impl ApiError {
         self
     }
 
+    /// Adds a further cause, after the one that it already has.
+    #[must_use]
+    pub fn and_why(self, more: &str) -> Self {
+        let before = self.why.as_ref().map_or_default(|why| format!("{why}; "));
+        self.why(before + more)
+    }
+
     /// Adds a suggested next step.
     #[must_use]
     pub fn hint(mut self, hint: impl Into<String>) -> Self {

@@ -30,8 +30,8 @@ pub struct Opening {
 }
 
 impl Opening {
-    /// Describes each opening in a line, or says that nothing is open to `whom`. Without a list,
-    /// there are no lines.
+    /// Describes each opening in a line, or says that nothing is open to `whom`. Returns
+    /// nothing if `opens` is `None`.
     #[must_use]
     pub fn lines(opens: Option<&[Self]>, whom: &str) -> Vec<String> {
         match opens {

@@ -42,8 +42,7 @@ pub fn with_namesake(error: ApiError, name: &Name, namesake: NodeId) -> ApiError
         return error;
     }
     let (why, hint) = namesake_advice(name, namesake);
-    let before = error.why.as_ref().map_or_default(|why| format!("{why}; "));
-    error.why(before + &why).hint(hint)
+    error.and_why(&why).hint(hint)
 }
 
 /// Returns the cause and the next step for a name that is remembered for another than `namesake`.
@@ -188,9 +187,8 @@ pub fn with_wrong_clock(mut error: ApiError, failure: &Failure, skew: &str) -> A
         _ if is_unreachable(failure) || error.code == Code::TrustExpired => {}
         _ => return error,
     }
-    let before = error.why.as_ref().map_or_default(|why| format!("{why}; "));
     error
-        .why(format!("{before}the clock of this machine or of a peer is wrong: {skew}"))
+        .and_why(&format!("the clock of this machine or of a peer is wrong: {skew}"))
         .hint("set the clock with NTP: timedatectl set-ntp true; then retry")
 }
 
@@ -199,8 +197,7 @@ pub fn with_other_versions(error: ApiError, failure: &Failure, advice: &str) -> 
     if !is_unreachable(failure) {
         return error;
     }
-    let before = error.why.as_ref().map_or_default(|why| format!("{why}; "));
-    error.why(format!("{before}{advice}"))
+    error.and_why(advice)
 }
 
 /// Explains how to find a silent peer when no relay or neighbour can report its new address.
@@ -237,8 +234,7 @@ pub fn with_dead_relays(error: ApiError, failure: &Failure, relays: &[RelayHealt
 
 /// Adds that this agent has no relay, so that the user does not wait for a peer that is running.
 pub fn blame_relays(error: ApiError, relays: &[RelayHealth]) -> ApiError {
-    let before = error.why.as_ref().map_or_default(|why| format!("{why}; "));
-    error.why(before + &no_relay_answers(relays)).hint(check_relays())
+    error.and_why(&no_relay_answers(relays)).hint(check_relays())
 }
 
 /// Reports a known peer that this agent cannot ask, because it reaches nobody.

@@ -166,8 +166,7 @@ impl Silence {
             }
         };
         let Some(addresses) = Addresses::new(addresses) else { return error };
-        let before = error.why.as_ref().map_or_default(|why| format!("{why}; "));
         let hint = addresses.hint(error.hint.as_deref());
-        error.why(before + &addresses.silence()).hint(hint)
+        error.and_why(&addresses.silence()).hint(hint)
     }
 }

@@ -104,7 +104,7 @@ impl OldDaemon {
     /// Undoes the preparations for a start that is not attempted.
     fn keep(&self, session: &Session, error: ApiError) -> ApiError {
         self.backup.restore(&session.home);
-        with_outcome(error, "the running daemon was left as it is")
+        error.and_why("the running daemon was left as it is")
     }
 }
 
@@ -134,11 +134,6 @@ impl Backup {
             };
         }
     }
-}
-
-fn with_outcome(error: ApiError, outcome: &str) -> ApiError {
-    let before = error.why.as_ref().map_or_default(|why| format!("{why}; "));
-    error.why(format!("{before}{outcome}"))
 }
 
 /// Replaces a background daemon with a new process.
@@ -237,7 +232,7 @@ async fn in_place(session: &Session, args: &StartArgs, old: &OldDaemon) -> Resul
         // It may have closed the connection because it is restarting.
         Err(error) if error.code == Code::DaemonNotRunning => {}
         // The request stays, or a daemon that stops after all would stop for good.
-        Err(error) => return Err(with_outcome(error, "it will start again if it stops")),
+        Err(error) => return Err(error.and_why("it will start again if it stops")),
     }
     let is_back = async {
         while !client.info().await.is_ok_and(|info| info.instance != old.info.instance) {
@@ -251,8 +246,8 @@ async fn in_place(session: &Session, args: &StartArgs, old: &OldDaemon) -> Resul
     let is_back = launch::wait_for_start(session, is_back).await?;
     let error = match (last_start::take_failure(&session.home), is_back) {
         (None, true) => return Ok(()),
-        (Some(error), true) => with_outcome(error, ROLLED_BACK),
-        (Some(error), false) => with_outcome(error, "the daemon has exited"),
+        (Some(error), true) => error.and_why(ROLLED_BACK),
+        (Some(error), false) => error.and_why("the daemon has exited"),
         (None, false) => {
             ApiError::new(Code::DaemonNotRunning, "the daemon exited instead of restarting").hint(
                 "check its output or its journal; it will use the previous flags at its next start",

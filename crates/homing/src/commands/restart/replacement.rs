@@ -27,7 +27,7 @@ use serde::{Deserialize, Serialize};
 use tokio::io::AsyncWriteExt;
 use tokio::time::{Instant, sleep};
 
-use super::{Backup, ROLLED_BACK, queue, with_outcome};
+use super::{Backup, ROLLED_BACK, queue};
 use crate::commands::daemon::SIGNAL_TIMEOUT;
 use crate::commands::drain::{self, Grace};
 use crate::commands::join_flags::JoinFlags;
@@ -126,9 +126,9 @@ async fn replace(session: &Session, mut args: StartArgs) -> Result<(), ApiError>
     let args =
         StartArgs { owner: args.owner, join: JoinFlags::staged(false), ..StartArgs::default() };
     Err(match roll_back(session, &args, variables, &previous).await {
-        Ok(()) => with_outcome(error, ROLLED_BACK),
+        Ok(()) => error.and_why(ROLLED_BACK),
         Err(second) => {
-            with_outcome(error, &format!("the previous settings failed too: {}", second.message))
+            error.and_why(&format!("the previous settings failed too: {}", second.message))
         }
     })
 }
