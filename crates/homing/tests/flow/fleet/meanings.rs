@@ -99,8 +99,9 @@ fn a_renamed_keeper_keeps_every_run_although_a_newcomer_has_its_name_and_tags() 
     let store = lab.member("store", "store");
     lab.publish(1, &["--keepers", "store", "--wait"]);
     lab.fleet.admin.json(&["fleet", "rename", "store", "archive"]);
-    let newcomer = lab.member("store", "store").node_id();
-    lab.trainer.until_json(&["resolve", "store.research"], |it| it.to_string().contains(&newcomer));
+    let newcomer = lab.member("store", "store");
+    let id = newcomer.node_id();
+    lab.trainer.until_json(&["resolve", "store.research"], |it| it.to_string().contains(&id));
     let save = ["publish", "next-run", "--file", &lab.save(2), "--keepers", "store", "--wait"];
     assert_eq!(holders(&lab.trainer.json(&save)), [store.node_id()]);
 }
