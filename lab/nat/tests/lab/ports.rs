@@ -14,6 +14,7 @@ use homing_testing::{WAIT_LIMIT, exec};
 
 use crate::harness::{Notes, Scenario};
 use crate::matrix::{both_say, explained, goes_direct};
+use crate::members::wait;
 use crate::workload::Workload;
 use crate::world::{Machine, Pings, World, introduce, metric, ms, path_kind, status, until};
 
@@ -75,8 +76,13 @@ fn predicted(notes: &mut Notes) -> Result<()> {
         // These transfers bypass the relay.
         let both = (send(&a, &b)?, send(&b, &a)?);
         notes.add(format!("{name}: {text}, {BYTES} bytes in {} and {}", ms(both.0), ms(both.1)));
-        let path = status(&a.agent, "agent-b")?["path"].clone();
-        ensure!(path["kind"] == "direct", "not direct any more: {path}");
+
+        // On a busy machine the forwarder can be the slower way, and is then left for some seconds.
+        wait("the path is direct after the transfers", || {
+            let path = status(&a.agent, "agent-b")?["path"].clone();
+            ensure!(path["kind"] == "direct", "{path}");
+            Ok(())
+        })?;
         revoked(&a, &b)?;
     }
     Ok(())
