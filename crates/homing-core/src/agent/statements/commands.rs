@@ -81,12 +81,7 @@ impl Context<'_, Statements> {
                 && s.length() == lifetime
         });
         if state == TrustState::Requested && is_repeated {
-            // The peer may have moved with only its key since it confirmed, and we may not know.
-            // A run that we are linked to has the request, and would not confirm it again.
-            if self.connections.links.ids_of(peer).is_empty() {
-                self.unconfirm(peer);
-                self.on_statements(peer);
-            }
+            self.repeat_request(peer);
             return self.answer(peer, false);
         }
         let terms = Terms {

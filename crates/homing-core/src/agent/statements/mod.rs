@@ -24,9 +24,10 @@ use super::context::{Context, Part};
 use super::instance::sign_record;
 use super::state::Setup;
 use super::touched::Touched;
+use crate::deadlines::Deadlines;
 use crate::io::floors::Subject;
 use crate::io::{Command, Event, LinkId, Output, ShareOffer, TrustState, Write};
-use crate::limits::EXPIRY_RECHECK;
+use crate::limits::{BUSY_MAX, EXPIRY_RECHECK};
 use crate::message::{LookupKey, TrustSync};
 use crate::trust::access::services_of;
 use crate::trust::{StatementRejection, SyncOutcome, Terms, Trust, is_misdated};
@@ -47,6 +48,8 @@ pub(crate) struct Statements {
     pending: BTreeSet<NodeId>,
     /// The peers that are trusted without being members.
     pairwise: BTreeSet<NodeId>,
+    /// The peers whose handshake was repeated while they seemed linked, until that link has had its test.
+    repeated: Deadlines<NodeId>,
     touched: Touched,
     /// The time up to which expiries have been applied.
     reviewed_at: Wall,
@@ -65,6 +68,7 @@ impl Statements {
             flagged: BTreeSet::new(),
             pending: BTreeSet::new(),
             pairwise: BTreeSet::new(),
+            repeated: Deadlines::default(),
             touched: Touched::default(),
             reviewed_at: now.wall,
         }
@@ -109,6 +113,15 @@ impl Part for Context<'_, Statements> {
             }
             // The new run may have lost its store.
             Change::PeerMoved(record) => self.unconfirm(record.node_id()),
+            Change::LinkDown { peer, was_last: true, .. }
+                if self
+                    .statements
+                    .repeated
+                    .get(peer)
+                    .is_some_and(|until| self.now.mono < until) =>
+            {
+                self.deliver_again(*peer);
+            }
             Change::LookupEnded { key, lookup: Some(_) } if *key == LookupKey::NodeId(self.me) => {
                 self.finish_recovery();
             }
@@ -206,6 +219,26 @@ impl Context<'_, Statements> {
             }
             StatementRejection::Full => {}
         }
+    }
+
+    /// Sends a request that the user has repeated. The peer may have moved with only its key since it
+    /// confirmed that, and we may not know.
+    fn repeat_request(&mut self, peer: NodeId) {
+        if !self.connections.links.is_connected(peer) {
+            return self.deliver_again(peer);
+        }
+
+        // A run that we are linked to has the request, and would not confirm it again. But the link
+        // may be dead.
+        let now = self.now.mono;
+        self.own().repeated.take_due(now);
+        self.own().repeated.set(peer, Some(now.after(BUSY_MAX)));
+        self.emit(Change::DoubtPeer(peer));
+    }
+
+    fn deliver_again(&mut self, peer: NodeId) {
+        self.unconfirm(peer);
+        self.on_statements(peer);
     }
 
     /// Marks our statement as unconfirmed, so that it is sent again.
