@@ -36,6 +36,8 @@ const SYNC_TIMEOUT: Duration = Duration::from_secs(5);
 const COUNT_TIMEOUT: Duration = Duration::from_secs(20);
 /// How long a join waits to hear whether its name is taken.
 const NAME_TIMEOUT: Duration = Duration::from_secs(2);
+/// How long it waits for a running signer to confirm the new member.
+const CONFIRMATION_TIMEOUT: Duration = Duration::from_secs(2);
 const POLL_INTERVAL: Duration = Duration::from_millis(20);
 /// The shortest and the longest time between two looks for changes that are held back.
 const HELD_BACK_PAUSE: Duration = Duration::from_secs(1);
@@ -111,7 +113,19 @@ impl Node {
             let is_current = |cause: &&str| is_start || cause.contains(&short_key(&invitation));
             self.check_admission(&fleet.ledger, is_current)?;
         }
-        let fleet = self.hear_of_name(fleet).await?;
+        self.hear_of_name(&fleet).await;
+
+        // The answer shows whether anybody can confirm this member now.
+        let has_heard = |f: &FleetView| {
+            f.synced == 0
+                || f.administered
+                || f.ledger.trusted_relays().next().is_some()
+                || f.membership.as_ref().is_none_or(|own| {
+                    own.is_confirmed() || own.is_ephemeral() || !own.invitation().is_lasting()
+                })
+        };
+        let fleet = self.wait_for_fleet(id, CONFIRMATION_TIMEOUT, &has_heard).await?;
+
         // Fetching the roster at every join would cost a large fleet quadratic traffic.
         Ok(view::fleet(&fleet, &Keyring::of(self.home()), 1))
     }
@@ -128,17 +142,14 @@ impl Node {
         cause.map_or(Ok(()), |cause| Err(problem::refused_by_relay(ledger.name(), cause)))
     }
 
-    /// Returns the fleet once it has had its chance to say that another member holds this agent's
+    /// Waits until the fleet has had its chance to say that another member holds this agent's
     /// name. The ledgers can agree before that, but a link keeps its order, so the answer to any
     /// later question will do. The empty end of the roster is the cheapest.
-    async fn hear_of_name(&self, fleet: FleetView) -> Result<FleetView, ApiError> {
-        if fleet.synced == 0 || fleet.name_holder != Some(self.node_id()) {
-            return Ok(fleet);
+    async fn hear_of_name(&self, fleet: &FleetView) {
+        if fleet.synced > 0 && fleet.name_holder == Some(self.node_id()) {
+            let question = self.roster_page(fleet.ledger.id(), Some(NodeId([0xff; 32])));
+            let _ = tokio::time::timeout(NAME_TIMEOUT, question).await;
         }
-        let id = fleet.ledger.id();
-        let question = self.roster_page(id, Some(NodeId([0xff; 32])));
-        let _ = tokio::time::timeout(NAME_TIMEOUT, question).await;
-        self.fleet(Some(&id.to_string())).await
     }
 
     /// Breaks with the fleet if a join code is older than the membership.

@@ -6,10 +6,10 @@ use homing_testing::until;
 
 use super::clock::Clock;
 use super::{
-    LOOPBACK, invite, ping, set_policy, text, until_confirmed, until_members, until_no_warning,
-    until_state,
+    Fleet, LOOPBACK, invite, ping, set_policy, text, until_confirmed, until_members,
+    until_no_warning, until_state,
 };
-use crate::support::{Home, Running, relay_in};
+use crate::support::{Home, Running, agent, relay_in};
 
 fn start(home: &mut Home, flags: &[&str]) {
     home.start(&[flags, &LOOPBACK].concat());
@@ -89,6 +89,23 @@ fn the_key_holder_and_the_members_are_warned_before_and_after_an_invitation_ends
     until_no_warning(&admin);
     until("the end of the warning is an event", || has_event("fleet_warning_cleared"));
     assert!(!worker.run(&["metrics"]).stdout.contains(own_end));
+}
+
+#[test]
+fn a_join_says_so_if_nobody_confirms_it() {
+    let mut fleet = Fleet::new();
+    let token = invite(&fleet.admin, &[]);
+    let is_warned = |name: &str| {
+        let joined = agent(name, &fleet.url).run(&["fleet", "join", &token]);
+        assert_eq!(joined.code, 0, "{}", joined.stderr);
+        joined.stderr.contains("nobody has confirmed this member")
+    };
+
+    // A signer that is slow on a busy machine counts as absent.
+    let mut names = (0..).map(|number| format!("early-{number}"));
+    until("a join is confirmed in time", || !is_warned(&names.next().unwrap()));
+    fleet.admin.kill();
+    assert!(is_warned("late"));
 }
 
 #[test]
