@@ -3159,7 +3159,7 @@ type StandIn struct {
 	Address string `json:"address"`
 	// Its node ID.
 	NodeID string `json:"node_id"`
-	// In a fleet without a relay, the UDP address that new tokens have for it.
+	// The UDP address that this agent's new tokens have for it.
 	Direct string `json:"direct,omitzero"`
 }
 

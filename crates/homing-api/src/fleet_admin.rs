@@ -1,7 +1,5 @@
 //! Administering a fleet over the years: join windows, closures, readmissions and compaction.
 
-use std::time::Duration;
-
 use homing_types::NodeId;
 use serde::{Deserialize, Serialize};
 
@@ -147,6 +145,3 @@ described! {
     ExtendedInvitation => "homing.fleet_extension/v1",
     FleetLosses => "homing.fleet_losses/v1",
 }
-
-/// The join window of the invitation that `fleet create` signs for its own agent.
-pub const CREATOR_LIFETIME: Duration = Duration::from_secs(3_650 * 86_400);

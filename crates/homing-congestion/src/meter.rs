@@ -66,13 +66,16 @@ struct Readings {
     window_min: u64,
     in_flight: u64,
     bell: Option<Waker>,
+    /// Whether QUIC has dropped the controller that sent on the path.
+    is_abandoned: bool,
+    abandonment_bell: Option<Waker>,
 }
 
 impl Meter {
     /// Returns the meter of a controller that [`crate::Congestion`] has made.
     #[must_use]
     pub fn of(controller: Box<dyn Controller>) -> Option<Self> {
-        Some(controller.into_any().downcast::<Metered>().ok()?.meter)
+        Some(controller.into_any().downcast::<Metered>().ok()?.meter.clone())
     }
 
     /// Returns the traffic since the last call, and wakes `bell` once when the path is next silent,
@@ -86,6 +89,15 @@ impl Meter {
         readings.traffic.stuck = readings.full_window.stuck_for(now);
         let unanswered = readings.traffic.unanswered;
         std::mem::replace(&mut readings.traffic, Traffic { unanswered, ..Traffic::default() })
+    }
+
+    /// Returns whether QUIC has stopped sending to the path's first address, and otherwise wakes
+    /// `bell` when it does. It stops when the path closes, and when the peer's address changes.
+    #[must_use]
+    pub fn is_abandoned(&self, bell: &Waker) -> bool {
+        let mut readings = self.0.lock();
+        readings.abandonment_bell = Some(bell.clone());
+        readings.is_abandoned
     }
 
     /// Returns for how long the path has waited for an acknowledgement, if a packet is in flight.
@@ -166,7 +178,7 @@ impl ControllerFactory for MeteredConfig {
     fn build(self: Arc<Self>, now: Instant, mtu: u16) -> Box<dyn Controller> {
         let meter = Meter::default();
         meter.0.lock().full_packets = FullPackets::new(mtu);
-        Box::new(Metered { inner: self.0.clone().build(now, mtu), meter })
+        Box::new(Metered { inner: self.0.clone().build(now, mtu), meter, has_sent: false })
     }
 }
 
@@ -174,10 +186,26 @@ impl ControllerFactory for MeteredConfig {
 struct Metered {
     inner: Box<dyn Controller>,
     meter: Meter,
+    /// Whether this is the path's own controller, and not a copy that was made to read it.
+    has_sent: bool,
+}
+
+impl Drop for Metered {
+    fn drop(&mut self) {
+        if !self.has_sent {
+            return;
+        }
+        let mut readings = self.meter.0.lock();
+        readings.is_abandoned = true;
+        if let Some(bell) = readings.abandonment_bell.take() {
+            bell.wake();
+        }
+    }
 }
 
 impl Controller for Metered {
     fn on_packet_sent(&mut self, now: Instant, bytes: u16, number: u64) {
+        self.has_sent = true;
         self.meter.update(|readings| {
             readings.full_packets.on_sent(bytes.into(), number);
             readings.last_packets.on_sent(bytes.into(), number);
@@ -295,7 +323,7 @@ impl Controller for Metered {
     }
 
     fn clone_box(&self) -> Box<dyn Controller> {
-        Box::new(Self { inner: self.inner.clone_box(), meter: self.meter.clone() })
+        Box::new(Self { inner: self.inner.clone_box(), meter: self.meter.clone(), has_sent: false })
     }
 
     fn initial_window(&self) -> u64 {

@@ -110,6 +110,11 @@ pub enum Input {
         /// The link, which should be replaced.
         link: LinkId,
     },
+    /// The peer that dialled a link now sends from another address, which the transport does not know.
+    LinkMoved {
+        /// The link, which still works.
+        link: LinkId,
+    },
     /// An [`Output::DialBack`] has reached the link's peer.
     DialledBack {
         /// The link on which the peer asked.
@@ -238,6 +243,8 @@ pub enum Output {
         link: LinkId,
         /// The address to try.
         address: SocketAddr,
+        /// The key that should answer there.
+        endpoint: InstanceId,
     },
     /// An instruction for the port prediction sockets.
     Ports(PortRequest),

@@ -242,10 +242,14 @@ pub const PREFIX_DIGITS_MIN: usize = 8;
 
 /// The pauses between the times that an agent asks its peers to dial it back, until one has.
 pub const DIAL_BACK: Backoff = Backoff::from_secs(1, 1_800);
+/// The same for a member that asks its relay. Most are behind NATs, where the answer never comes.
+pub const DIAL_BACK_BY_RELAY: Backoff = Backoff::from_secs(120, 3_600);
+/// How many addresses a relay tries in a minute, for all its clients together.
+pub const RELAY_DIAL_BACKS_PER_MINUTE: u64 = 120;
+/// How many it tries at once.
+pub const RELAY_DIAL_BACKS_BURST: u64 = 32;
 /// The peers whose word on where they have reached this agent is remembered.
 pub const ARRIVALS_MAX: usize = 16;
-/// Addresses in a record that a NAT maps to the host: a cloud's own, and a load balancer's.
-pub const MAPPED_ADDRESSES_MAX: usize = 2;
 
 /// Outbound DHT-only links; the least recently used is evicted.
 pub const DHT_LINKS_MAX: usize = 64;

@@ -8,7 +8,7 @@
 //!   Candidates {endpoint, …}   ◄──────────►            only between peers that trust each other
 //!   Records · Ask/Answer · Watch · Ping/Pong/Pace · Echo/EchoReply · Dht · Gossip · Mail
 //!   Reference · Audit · Port · Fleet · Availability · Keeper · Keys · Introduction
-//!   Claim/ClaimGranted/ClaimRefused · DialBack/Reached · Bye
+//!   Claim/ClaimGranted/ClaimRefused · DialBack/Reached · Moved · Bye
 //! ```
 //! Enum encoding: `[index, [fields…]]`; structs are integer-keyed maps. Unknown keys are skipped,
 //! and a message with an unknown index is ignored. See `spec/04-mesh.md`.
@@ -27,7 +27,7 @@ use minicbor::{Decode, Encode};
 ///
 /// Raise it with every change to a message, but keep the first three fields of [`Hello`]: from those,
 /// both sides learn which of them must upgrade.
-pub const MESH_VERSION: u32 = 2;
+pub const MESH_VERSION: u32 = 3;
 
 /// Adds a variant for each protocol. Its payload is opaque here, so unknown kinds cost nothing.
 macro_rules! define_message {
@@ -83,12 +83,16 @@ macro_rules! define_message {
             /// Says why a claim has changed nothing.
             #[n(27)]
             ClaimRefused(#[n(0)] u64, #[n(1)] ClaimRefusal),
-            /// Asks to be dialled at this port of the IP address that the link comes from.
+            /// Asks whether this endpoint of the sender answers a stranger at this address.
             #[n(29)]
-            DialBack(#[n(0)] u16),
+            DialBack(#[n(0)] Socket, #[n(1)] InstanceId),
             /// Says that the receiver has answered there, to a socket that it had never sent to.
             #[n(30)]
             Reached(#[n(0)] Socket),
+            /// Says that the receiver's packets now come from another address, and asks it to dial
+            /// a link in place of this one.
+            #[n(31)]
+            Moved,
             $(
                 $(#[$doc])*
                 #[n($number)]
@@ -116,7 +120,8 @@ macro_rules! define_message {
                     Message::Pace(_) => "pace",
                     Message::Claim(..) => "claim",
                     Message::ClaimGranted(..) | Message::ClaimRefused(..) => "claim_reply",
-                    Message::DialBack(_) | Message::Reached(_) => "dial_back",
+                    Message::DialBack(..) | Message::Reached(_) => "dial_back",
+                    Message::Moved => "moved",
                     $(Message::$variant(_) => $kind,)*
                 }
             }

@@ -1,8 +1,8 @@
-//! Learns at which addresses strangers can dial an agent that has no relay.
+//! Learns at which addresses strangers can dial this agent.
 //!
 //! ```text
 //! agent ◄── Hello {seen: 203.0.113.7:41641} ── peer
-//!       ─── DialBack(41641) ────────────────►       tries that address from a new socket
+//!       ─── DialBack(203.0.113.7:41641) ────►       tries that address from a new socket
 //!       ◄── Reached(203.0.113.7:41641) ─────
 //! ```
 //! A cloud machine knows only its private address, and a laptop's NAT shows peers an address that
@@ -16,7 +16,7 @@ use homing_types::NodeId;
 use homing_types::ip::{is_public, is_routable};
 use homing_types::limits::DIRECT_ADDRESSES_MAX;
 
-use crate::limits::{ARRIVALS_MAX, MAPPED_ADDRESSES_MAX};
+use crate::limits::ARRIVALS_MAX;
 
 /// From how far away peers have reached this agent.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -42,7 +42,7 @@ pub(crate) struct Reachability {
     local: Vec<SocketAddr>,
     /// Those of the setting `public_address`.
     pub named: Vec<SocketAddr>,
-    /// The others at which peers are believed to have arrived, newest first.
+    /// The others at which peers are believed to have arrived: the newest of each kind.
     mapped: Vec<SocketAddr>,
     /// The latest of each peer, oldest first.
     arrivals: VecDeque<Arrival>,
@@ -81,6 +81,14 @@ impl Reachability {
         (!is_known).then_some(target)
     }
 
+    /// Returns the address that a relay should try, unless strangers are known to get through.
+    pub(crate) fn to_try_by_relay(&self) -> Option<SocketAddr> {
+        if self.range() == Range::OtherNetworks {
+            return None;
+        }
+        self.named.iter().chain(&self.local).copied().find(|it| is_public(it.ip()))
+    }
+
     pub(crate) fn note(&mut self, arrival: Arrival) {
         self.arrivals.retain(|it| it.peer != arrival.peer);
         if self.arrivals.len() == ARRIVALS_MAX {
@@ -100,10 +108,13 @@ impl Reachability {
             self.needs_belief(it.at) && !self.mapped.contains(&it.at) && is_borne_out(it)
         });
         let Some(&Arrival { at, .. }) = newest else { return };
-        if self.mapped.len() == MAPPED_ADDRESSES_MAX {
-            let dropped = self.mapped.pop();
-            self.arrivals.retain(|it| Some(it.at) != dropped);
+
+        // A host has one public address of a family, so the former one now leads to somebody else.
+        let kind = |address: SocketAddr| (address.is_ipv4(), is_public(address.ip()));
+        for former in self.mapped.extract_if(.., |it| kind(*it) == kind(at)) {
+            self.arrivals.retain(|it| it.at != former);
         }
+
         self.mapped.insert(0, at);
         self.mapped.sort_by_key(|address| !is_public(address.ip()));
     }
@@ -183,6 +194,13 @@ mod tests {
         assert_eq!(after(&[]).range(), Range::Nowhere);
         assert_eq!(after(&[(2, 2, PRIVATE)]).range(), Range::OwnNetwork);
         assert_eq!(after(&[(2, 2, PUBLIC), (3, 3, PRIVATE)]).range(), Range::OtherNetworks);
+    }
+
+    #[test]
+    fn a_new_public_address_replaces_the_former() {
+        const NEW: &str = "203.0.113.8:7";
+        let own = after(&[(2, 2, PUBLIC), (3, 3, PUBLIC), (MEMBER, 1, NEW), (4, 4, PRIVATE)]);
+        assert_eq!(own.addresses(), [socket(NEW), socket(PRIVATE)]);
     }
 
     #[test]

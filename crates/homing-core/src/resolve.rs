@@ -258,6 +258,11 @@ impl Resolver {
         over
     }
 
+    /// Returns the first layer that has answered a lookup.
+    pub(crate) fn found_in(&self, key: &LookupKey) -> Option<Layer> {
+        self.flights.get(key)?.found_in
+    }
+
     /// Returns whether the lookup has found its record.
     pub(crate) fn has_found(&self, key: &LookupKey) -> bool {
         self.flights.get(key).is_some_and(|f| f.known || f.found_in.is_some())

@@ -2,7 +2,6 @@
 
 use homing_api::documents::JoinFleet;
 use homing_api::documents::{FleetMember, FleetMembers};
-use homing_api::fleet_admin::CREATOR_LIFETIME;
 use homing_api::fleets::{CreateFleet, Fleet, FleetList};
 use homing_api::peers::AliasKind;
 use homing_api::{ApiError, Code, HOMING, Schema};
@@ -13,6 +12,7 @@ use homing_core::limits::PREFIX_DIGITS_MIN;
 use homing_home::config::keys::nearest;
 use homing_home::identity_file;
 use homing_os::boxed;
+use homing_types::fleet::limits::CREATOR_LIFETIME;
 use homing_types::fleet::{ADMIN_TAG, Body, FleetId, Invitation, Ledger, Token};
 use homing_types::{Name, NodeId, RelayRef};
 use parking_lot::Mutex;

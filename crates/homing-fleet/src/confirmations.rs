@@ -19,6 +19,7 @@ use homing_streams::dialer::Dialer;
 use homing_types::fleet::{FleetError, FleetId, Invitation, Ledger, Notice, NoticeId};
 use homing_types::{Name, NodeId};
 
+use crate::dns_names;
 use crate::keyring::Keyring;
 use crate::oidc::authority::Authority;
 use crate::oidc::verifier::Verifiers;
@@ -48,6 +49,10 @@ pub(crate) async fn run(dialer: Dialer, home: Home, relay_fleets: Vec<FleetId>) 
         let may_sign = !names.is_empty() || dialer.transport.own_relay().is_some();
         let mut problems = Vec::new();
         for name in names {
+            // A confirmation reaches a new member through the host that the name points at.
+            if let Err(error) = dns_names::join_through(&dialer, &keyring, &name).await {
+                tracing::debug!(fleet = %name, %error, "cannot use the fleet's DNS name");
+            }
             if let Err(error) = confirm(&dialer, &keyring, name.clone()).await {
                 problems.push(format!("{name}: {error}"));
             }

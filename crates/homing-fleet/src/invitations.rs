@@ -1,6 +1,7 @@
 //! Creates, extends and closes invitations, and finds the one that a user names.
 
 use std::collections::BTreeSet;
+use std::net::SocketAddr;
 use std::time::Duration;
 
 use homing_api::agent::Info;
@@ -18,11 +19,11 @@ use homing_types::fleet::{
     Body, Invitation, Ledger, NamePattern, Notice, Token, UseLimit, short_key,
 };
 use homing_types::limits::RELAYS_MAX;
-use homing_types::{Name, NodeId, PublicKey, Ticket, Wall};
+use homing_types::{Name, NodeId, PublicKey, RelayRef, Ticket, Wall};
 
 use crate::admin::{Admin, expect_fleet, is_prefix, only};
 use crate::relays::for_token;
-use crate::routes::token_hosts;
+use crate::routes::{token_hosts, token_stand_ins};
 use crate::startup::parse_token;
 use crate::{clock, inviters, view};
 
@@ -97,6 +98,7 @@ impl Admin<'_> {
                 hosts = token_hosts(ledger.name(), daemon.status(None).await?);
             }
         }
+        let stand_ins = self.stand_ins_for(&ledger, &relays).await?;
         let is_public = !relays.is_empty() && !self.has_node(&relays);
         if is_public && tickets.is_empty() && hosts.is_empty() {
             return Err(ApiError::new(Code::Usage, "the token would lead to no member")
@@ -129,6 +131,8 @@ impl Admin<'_> {
         let invalid = |error| problem::of_signing(ledger.name(), &error);
         let mut token = Token::for_invitation(&ledger, secret, &notice).map_err(invalid)?;
         (token.relays, token.peers, token.hosts) = (relays, peers, hosts);
+        token.stand_ins = stand_ins;
+        self.keyring.remember_dns_names(ledger.name(), &token.hosts)?;
         self.publish(&ledger).await?;
         if is_public && request.peers.is_empty() {
             // The token leads to this agent, which has the ledger.
@@ -143,6 +147,20 @@ impl Admin<'_> {
             added_relays,
         };
         Ok((invited, ledger))
+    }
+
+    /// Lists the addresses of the members that stand in for a token's relays, if an agent runs here.
+    async fn stand_ins_for(
+        &self,
+        ledger: &Ledger,
+        relays: &[RelayRef],
+    ) -> Result<Vec<SocketAddr>, ApiError> {
+        match self.daemon {
+            Some(daemon) if self.has_node(relays) => {
+                Ok(token_stand_ins(ledger.name(), &daemon.status(None).await?))
+            }
+            _ => Ok(Vec::new()),
+        }
     }
 
     /// Writes a token whose invitation has just been published. A relay that has missed that may not
@@ -190,6 +208,7 @@ impl Admin<'_> {
             })?;
             invitation = extended.invitation().expect("a copy is an invitation").clone();
         }
+        let stand_ins = self.stand_ins_for(&ledger, &ledger.relays()).await?;
         let refresh = |old: Token| {
             // An unchanged invitation may be missing from the ledger.
             let Ok(mut new) = Token::new(&ledger, old.secret().clone()) else { return old };
@@ -197,6 +216,7 @@ impl Admin<'_> {
             new.relays = if listed.is_empty() { old.relays } else { listed };
             new.peers = old.peers;
             new.hosts = old.hosts;
+            new.stand_ins = if stand_ins.is_empty() { old.stand_ins } else { stand_ins };
             new
         };
         let change = FleetChange { changed, ..self.publish(&ledger).await? };

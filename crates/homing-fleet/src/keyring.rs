@@ -5,6 +5,7 @@
 //! NAME/key.next.json   the new key during a rotation
 //! NAME/ledger          every known notice, so that signing works offline
 //! NAME/confirmations   the confirmations that this home has signed since the last rotation
+//! NAME/dns-names       the DNS names that this home's tokens lead to
 //! NAME/folded          the notices behind the snapshots that the fleet has not accepted yet
 //! NAME/oidc-tokens     the hashes of the OIDC tokens that this home has accepted
 //! NAME/policies        the policies that this home has seen

@@ -21,6 +21,7 @@ mod daemon;
 mod delivery;
 pub mod desk;
 mod details;
+mod dns_names;
 mod early_notices;
 mod fast_clock;
 pub mod fleet_pass;

@@ -77,7 +77,13 @@ impl Monitor {
     #[boxed]
     pub async fn refresh(&self) -> Result<Vec<FleetView>, ApiError> {
         let now = self.dialer.agent.now();
-        let fleets = self.dialer.agent.query(move |agent| agent.fleets(now)).await?;
+        let (fleets, has_relay) =
+            self.dialer.agent.query(move |agent| (agent.fleets(now), agent.has_relay())).await?;
+
+        // A fleet whose members reach each other does not need one.
+        let is_connected = fleets.iter().any(|fleet| fleet.peers > 0);
+        self.dialer.health.set("no_relay", !has_relay && !is_connected, String::new);
+
         *self.dialer.fleet_names.write() =
             fleets.iter().map(|fleet| fleet.ledger.name().clone()).collect();
         self.dialer.fleets_refreshed.notify_one();

@@ -1,6 +1,7 @@
 //! `fleet-routes.json`: the public parts of each fleet's token, for later starts.
 
 use std::collections::BTreeMap;
+use std::net::SocketAddr;
 
 use homing_api::ApiError;
 use homing_api::documents::Status;
@@ -30,6 +31,9 @@ pub struct Route {
     pub relays: Vec<RelayRef>,
     /// The peers to contact first.
     pub peers: Vec<String>,
+    /// The addresses of the relays' stand-ins.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    stand_ins: Vec<SocketAddr>,
     /// Which token this is; earlier versions did not record it.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     source: Option<Source>,
@@ -49,6 +53,7 @@ impl Route {
             name: token.invitation().names.as_ref().and_then(|n| n.to_string().parse().ok()),
             relays: token.relays.clone(),
             peers: token.peers.iter().map(ToString::to_string).chain(token.hosts.clone()).collect(),
+            stand_ins: token.stand_ins.clone(),
             source: Some(Source {
                 invitation: token.invitation().key.to_string(),
                 dates_ms: dates_ms(token),
@@ -76,7 +81,7 @@ impl Route {
     /// Returns the relays in the form that the core takes.
     pub(crate) fn token_relays(&self) -> TokenRelays {
         let signed = Wall(self.source.as_ref().map_or(0, |source| source.dates_ms.1));
-        TokenRelays { signed, relays: self.relays.clone() }
+        TokenRelays { signed, relays: self.relays.clone(), stand_ins: self.stand_ins.clone() }
     }
 }
 
@@ -88,6 +93,13 @@ pub(crate) fn token_hosts(fleet: &Name, status: Status) -> Vec<String> {
     let stand_ins =
         stand_ins.filter_map(|it| Some(format!("{}@{}", it.member.node_id, it.direct?)));
     status.public_name.into_iter().chain(stand_ins).collect()
+}
+
+/// Lists the addresses at which a token's holder finds a fleet while its relays are away.
+#[must_use]
+pub(crate) fn token_stand_ins(fleet: &Name, status: &Status) -> Vec<SocketAddr> {
+    let stand_ins = status.stand_ins.iter().filter(|it| it.fleet == fleet.as_str());
+    stand_ins.filter_map(|it| it.direct).collect()
 }
 
 /// Reads the routes by fleet ID. A damaged file is skipped, and the next join rewrites it.

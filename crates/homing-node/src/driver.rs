@@ -88,7 +88,6 @@ pub(crate) struct Driver {
     pub(crate) relay: Option<Arc<RelayRole>>,
     pub(crate) monitoring: Arc<Monitoring>,
     /// Whether the settings name a relay.
-    has_configured_relay: bool,
     replies: BTreeMap<RequestId, PendingReply>,
     next_request: u64,
     stopping: bool,
@@ -135,7 +134,6 @@ impl Driver {
             pointers: node.pointers.clone(),
             relay: node.relay.clone(),
             monitoring: node.monitoring.clone(),
-            has_configured_relay: !node.config.relays.is_empty(),
             replies: BTreeMap::new(),
             next_request: 0,
             stopping: false,
@@ -386,12 +384,10 @@ impl Driver {
             Output::Registry { peer, message } => {
                 drop(self.registry_messages.send((peer, message)))
             }
-            Output::FleetRelays(relays) => {
-                let has_relay = self.has_configured_relay || !relays.is_empty();
-                self.health.set("no_relay", !has_relay, String::new);
-                self.transport.set_fleet_relays(relays);
+            Output::FleetRelays(relays) => self.transport.set_fleet_relays(relays),
+            Output::DialBack { link, address, endpoint } => {
+                self.transport.dial_back(link, address, endpoint)
             }
-            Output::DialBack { link, address } => self.transport.dial_back(link, address),
             Output::RelayCrowd(crowd) => self.transport.set_relay_crowd(crowd),
             Output::ConfiguredRelays(relays) => self.transport.set_configured_relays(relays),
             Output::Lan(request) => self.lan.perform(request),

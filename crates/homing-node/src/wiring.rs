@@ -97,7 +97,6 @@ impl Resources {
             settings: given_settings(&self.listed_settings),
         };
         let has_relay = !self.relays().is_empty() || !self.fleets.token_relays.is_empty();
-        self.health.set("no_relay", !has_relay, String::new);
         let has_moved = !self.is_key_new && self.contents.stored.own_record.is_none();
         let (mut core, services) = (self.agent(&transport), self.services());
         let history = &self.config.audit;
@@ -278,18 +277,26 @@ impl Resources {
             public: self.config.public.relays.clone(),
         };
         let bind = |listen| Transport::bind_with(config(listen), plan.clone());
-        if let Some(addr) = self.config.listen {
-            return bind(vec![addr]).await;
-        }
+
+        // A wildcard stands for both families, as far as the host has them.
         let wildcards = [IpAddr::V4(Ipv4Addr::UNSPECIFIED), IpAddr::V6(Ipv6Addr::UNSPECIFIED)];
-        if let Some(port) = self.contents.last_port {
-            let both = wildcards.map(|ip| SocketAddr::new(ip, port));
-            // The second attempt is for hosts without IPv6.
-            for listen in [&both[..], &both[..1]] {
-                if let Ok(bound) = bind(listen.to_vec()).await {
+        let bind_port = async |first: SocketAddr| {
+            if first.ip().is_unspecified() {
+                let both = wildcards.map(|ip| SocketAddr::new(ip, first.port()));
+                if let Ok(bound) = bind(both.to_vec()).await {
                     return Ok(bound);
                 }
             }
+            bind(vec![first]).await
+        };
+
+        if let Some(addr) = self.config.listen {
+            return bind_port(addr).await;
+        }
+        if let Some(port) = self.contents.last_port
+            && let Ok(bound) = bind_port(SocketAddr::new(wildcards[0], port)).await
+        {
+            return Ok(bound);
         }
         bind(Vec::new()).await
     }

@@ -12,7 +12,7 @@ use homing_types::{InstanceId, RelayRef};
 use iroh::endpoint::{ConnectOptions, Connection};
 use iroh::{EndpointAddr, EndpointId, TransportAddr};
 
-use crate::doors::remote_of;
+use crate::doors::instance_of;
 use crate::https::RelayNode;
 use crate::lifetime::stranded;
 use crate::links::NewLink;
@@ -38,10 +38,14 @@ pub(crate) async fn run(
     shared.emit(TransportEvent::Input(Input::DialFailed { dial, error })).await;
 }
 
-/// Asks who is at an address, and reports it if that is the peer of a link.
-pub(crate) async fn back(shared: Arc<Shared>, link: LinkId, address: SocketAddr) {
-    let peer = shared.links.connection(link).map(|connection| remote_of(&connection));
-    if whois::ask(&[address]).await.is_ok_and(|(found, _)| Some(found) == peer) {
+/// Asks who is at an address, and reports it if that is the expected endpoint.
+pub(crate) async fn back(
+    shared: Arc<Shared>,
+    link: LinkId,
+    address: SocketAddr,
+    endpoint: InstanceId,
+) {
+    if whois::ask(&[address]).await.is_ok_and(|(found, _)| found == endpoint) {
         shared.emit(TransportEvent::Input(Input::DialledBack { link, address })).await;
     }
 }
@@ -94,6 +98,9 @@ async fn reach_anyone(
     direct: &[SocketAddr],
 ) -> Result<(Connection, Door), DialError> {
     let (endpoint, addr) = whois::ask(direct).await?;
+    if endpoint == instance_of(shared.doors.main_id) {
+        return Err(DialError::Myself);
+    }
     reach(shared, endpoint, Door::Main, &[], &[addr], ALPN_MESH).await
 }
 

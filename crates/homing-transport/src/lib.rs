@@ -226,9 +226,9 @@ impl Transport {
         self.tasks.spawn(dial::run(self.shared.clone(), dial, target, alpn));
     }
 
-    /// Reports whether a link's peer answers a new socket at this address, as it would a stranger.
-    pub fn dial_back(&self, link: LinkId, address: std::net::SocketAddr) {
-        self.tasks.spawn(dial::back(self.shared.clone(), link, address));
+    /// Reports whether an endpoint answers a new socket at this address, as it would a stranger.
+    pub fn dial_back(&self, link: LinkId, address: std::net::SocketAddr, endpoint: InstanceId) {
+        self.tasks.spawn(dial::back(self.shared.clone(), link, address, endpoint));
     }
 
     /// Queues a message, or drops it if the link is closed. Exceeding

@@ -51,7 +51,7 @@ pub const PROXY_STRANGERS_MAX: usize = 128;
 pub const PROXY_CONNECTIONS_MAX: usize = 64;
 /// The delay after the local relay fails to accept a connection.
 pub const PROXY_ACCEPT_BACKOFF: Duration = Duration::from_millis(100);
-/// The timeout for establishing a stream connection. It begins again while the peer has a link.
+/// The timeout for establishing a stream connection. It begins again while the peer is only busy.
 pub const STREAM_CONNECT_TIMEOUT: Duration = Duration::from_secs(5);
 /// The timeout for the reply to a stream header. It begins again while the peer is only busy.
 pub const STREAM_REPLY_TIMEOUT: Duration = Duration::from_secs(5);
@@ -103,6 +103,8 @@ pub(crate) const STREAM_LINGER: Duration = Duration::from_secs(4);
 pub const STREAM_CHECK_PERIOD: Duration = Duration::from_millis(500);
 /// The timeout for flushing a link before closing it.
 pub const CLOSE_TIMEOUT: Duration = Duration::from_secs(1);
+/// How long a link that is closed as a duplicate waits for the peer's last messages.
+pub(crate) const DUPLICATE_CLOSE_TIMEOUT: Duration = Duration::from_secs(5);
 /// How long a superseded instance has to acknowledge the close of its link before its streams are
 /// reset. At least four round trips are allowed.
 pub const SUPERSEDED_GRACE: Duration = Duration::from_millis(500);

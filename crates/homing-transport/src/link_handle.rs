@@ -23,6 +23,7 @@ pub(crate) struct LinkHandle {
     pub(crate) connection: Connection,
     pub(crate) connected_at: Mono,
     heard_at: Arc<Mutex<Mono>>,
+    is_read_to_end: watch::Sender<bool>,
     has_ended: watch::Sender<bool>,
 }
 
@@ -30,7 +31,8 @@ impl LinkHandle {
     pub(crate) fn new(connection: Connection) -> Self {
         let connected_at = clock::since_boot();
         let heard_at = Arc::new(Mutex::new(connected_at));
-        Self { connection, connected_at, heard_at, has_ended: watch::Sender::new(false) }
+        let (is_read_to_end, has_ended) = (watch::Sender::new(false), watch::Sender::new(false));
+        Self { connection, connected_at, heard_at, is_read_to_end, has_ended }
     }
 
     pub(crate) fn on_message(&self) {
@@ -40,6 +42,15 @@ impl LinkHandle {
     /// Returns when the latest message arrived.
     pub(crate) fn heard_at(&self) -> Mono {
         *self.heard_at.lock()
+    }
+
+    pub(crate) fn on_read_to_end(&self) {
+        self.is_read_to_end.send_replace(true);
+    }
+
+    /// Waits until no further message can arrive.
+    pub(crate) async fn read_to_end(&self) {
+        self.is_read_to_end.subscribe().wait_for(|is_read| *is_read).await.ok();
     }
 
     /// Ends the link without flushing it.

@@ -2,6 +2,9 @@
 //!
 //! A reader task reports the link, its messages and its end, in that order. A writer task drains a
 //! bounded queue and flushes it before closing. An oversized frame closes the link.
+//!
+//! A duplicate is closed while both sides may still be sending on it. So each side goes on reading
+//! until the other has finished, and no message is lost.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::SocketAddr;
@@ -24,7 +27,7 @@ use tracing::{Span, debug};
 use crate::activity::PendingAnswer;
 use crate::detour::entry::is_direct;
 use crate::doors::remote_of;
-use crate::limits::{CLOSE_TIMEOUT, LINK_QUEUE_MESSAGES_MAX};
+use crate::limits::{CLOSE_TIMEOUT, DUPLICATE_CLOSE_TIMEOUT, LINK_QUEUE_MESSAGES_MAX};
 use crate::link_handle::LinkHandle;
 use crate::shared::Shared;
 use crate::tasks::Tasks;
@@ -133,9 +136,12 @@ impl Links {
     pub(crate) fn close(&self, link: LinkId, reason: ByeReason) {
         let Some(handle) = self.handle(link) else { return };
         self.queue(link, Job::Close(reason));
+
         // Otherwise a peer that stops reading would block the close forever.
+        let is_duplicate = reason == ByeReason::Duplicate;
+        let limit = if is_duplicate { DUPLICATE_CLOSE_TIMEOUT } else { CLOSE_TIMEOUT };
         self.tasks.spawn(async move {
-            if tokio::time::timeout(CLOSE_TIMEOUT, handle.ended()).await.is_err() {
+            if tokio::time::timeout(limit, handle.ended()).await.is_err() {
                 handle.end(reason);
             }
         });
@@ -272,6 +278,7 @@ async fn read(
     debug!(door = ?up.door, attempt = up.dial.map(|dial| dial.0), "link up");
     let mut listening = shared.emit(TransportEvent::Input(Input::LinkUp(up))).await;
     let mut end = String::from("the peer finished");
+    let mut is_duplicate = false;
     while listening {
         let next = tokio::select! {
             biased;
@@ -284,6 +291,7 @@ async fn read(
             Ok(Some(bytes)) => match Message::decode(&bytes) {
                 Ok(message) => {
                     handle.on_message();
+                    is_duplicate = message == Message::Bye(ByeReason::Duplicate);
                     // A peer sends these before it has heard from us.
                     let is_unprompted =
                         matches!(message, Message::Hello(_) | Message::Candidates(_));
@@ -314,6 +322,13 @@ async fn read(
         };
         listening = shared.emit(TransportEvent::Input(input)).await;
     }
+
+    // The peer is waiting for what the core sent before it read that `Bye`.
+    handle.on_read_to_end();
+    if is_duplicate {
+        tokio::time::timeout(DUPLICATE_CLOSE_TIMEOUT, handle.ended()).await.ok();
+    }
+
     record_peer();
     debug!(reason = end, "link down");
     shared.links.table().remove(&link);
@@ -377,6 +392,9 @@ async fn write(handle: LinkHandle, mut send: SendStream, jobs: mpsc::Receiver<Jo
         if send.finish().is_ok() {
             let arrived = send.stopped().await;
             tracing::trace!(arrived = arrived.is_ok(), "link closing");
+        }
+        if reason == ByeReason::Duplicate {
+            handle.read_to_end().await;
         }
         Some(reason)
     };

@@ -119,11 +119,18 @@ impl Opening<'_> {
         }
         let mut handshake =
             pin!(dial::reach(self.shared, *endpoint, Door::Main, relays, direct, ALPN_STREAM));
+        let period = limits::STREAM_CONNECT_TIMEOUT;
         loop {
-            if let Ok(reached) = timeout(limits::STREAM_CONNECT_TIMEOUT, &mut handshake).await {
+            if let Ok(reached) = timeout(period / 5, &mut handshake).await {
                 return Ok(reached?.0);
             }
-            if !self.has_time() || !self.is_linked() {
+            let acknowledged = self.prompt_acknowledgements();
+            if let Ok(reached) = timeout(period * 4 / 5, &mut handshake).await {
+                return Ok(reached?.0);
+            }
+
+            // The call is then made again, with whatever the core has learnt about the peer since.
+            if !self.has_time() || !self.is_busy(acknowledged) {
                 return Err(StreamError::Unreachable(self.no_answer()));
             }
         }
@@ -208,9 +215,7 @@ impl Opening<'_> {
             if let Ok(output) = timeout(period * 4 / 5, &mut step).await {
                 return Ok(Some(output));
             }
-            // A peer whose link lags too is overloaded. If it is dead, the core closes that link.
-            let is_busy = self.is_linked() && self.prompt_acknowledgements() <= acknowledged;
-            if signs_of_life(connection) == signs && !is_busy {
+            if signs_of_life(connection) == signs && !self.is_busy(acknowledged) {
                 // In an outage, a new connection would fail too.
                 if self.is_linked() || !self.has_time() {
                     lifetime::retire(self.shared, connection, "it has not answered a stream");
@@ -221,6 +226,12 @@ impl Opening<'_> {
                 return Ok(None);
             }
         }
+    }
+
+    /// Returns whether the peer is overloaded, given an earlier [`Self::prompt_acknowledgements`]. Its
+    /// link then lags too. If it is dead, the core closes that link.
+    fn is_busy(&self, acknowledged: u64) -> bool {
+        self.is_linked() && self.prompt_acknowledgements() <= acknowledged
     }
 
     /// Counts the acknowledgements on those links with the endpoint that do not lag.

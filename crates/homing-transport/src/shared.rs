@@ -2,8 +2,9 @@
 
 use std::sync::{Arc, OnceLock};
 
-use homing_core::io::EndpointFacts;
+use homing_core::io::{EndpointFacts, Input};
 use homing_os::opaque::Opaque;
+use homing_os::task;
 use homing_types::InstanceId;
 use iroh::endpoint::Connection;
 use iroh::unstable_net_report::NetReport;
@@ -64,6 +65,18 @@ impl State {
     /// Sends an event, waiting if the queue is full. Returns `false` if the receiver is gone.
     pub(crate) async fn emit(&self, event: TransportEvent) -> bool {
         self.events.send(event).await.is_ok()
+    }
+
+    /// Returns whether any relay is connected.
+    pub(crate) fn has_working_relay(&self) -> bool {
+        let facts = self.facts.borrow();
+        facts.online && !facts.relays.is_empty()
+    }
+
+    /// Works like [`Shared::emit`] for a caller that cannot wait.
+    pub(crate) fn emit_soon(&self, input: Input) {
+        let events = self.events.clone();
+        task::spawn(async move { events.send(TransportEvent::Input(input)).await.ok() });
     }
 
     /// Returns the connections of the links with an endpoint, and with its agent's other door.

@@ -7,7 +7,6 @@
 use std::sync::Arc;
 
 use homing_core::io::Input;
-use homing_os::task;
 use homing_types::{InstanceId, Service};
 use iroh::endpoint::{Connection, SendStream};
 
@@ -15,7 +14,6 @@ use crate::limits::STREAMS_BESIDE_LINK_MAX;
 use crate::link_handle::{LinkHandle, is_shared};
 use crate::pool::alive;
 use crate::shared::Shared;
-use crate::types::TransportEvent;
 use crate::{pauses, streams};
 
 /// Tells the core if a new stream crowds a link. Both sides see the stream, so they agree.
@@ -37,10 +35,7 @@ pub(crate) fn on_crowded(shared: &Shared, connection: &Connection) {
     if is_shared(connection)
         && let Some(link) = shared.links.mark_crowded(connection)
     {
-        let events = shared.events.clone();
-        task::spawn(async move {
-            events.send(TransportEvent::Input(Input::LinkCrowded { link })).await.ok();
-        });
+        shared.emit_soon(Input::LinkCrowded { link });
     }
 }
 

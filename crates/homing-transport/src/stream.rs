@@ -192,7 +192,7 @@ pub enum StreamError {
 impl From<DialError> for StreamError {
     fn from(error: DialError) -> Self {
         match error {
-            DialError::NoAddress => StreamError::NoAddress,
+            DialError::NoAddress | DialError::Myself => StreamError::NoAddress,
             DialError::ClockSkew { .. } => StreamError::Unreachable("a clock is wrong".into()),
             DialError::Unreachable(reason) | DialError::Relay(reason) => {
                 StreamError::Unreachable(reason)

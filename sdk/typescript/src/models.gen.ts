@@ -3208,7 +3208,7 @@ export interface StandIn {
   address: string;
   /** Its node ID. */
   node_id: string;
-  /** In a fleet without a relay, the UDP address that new tokens have for it. */
+  /** The UDP address that this agent's new tokens have for it. */
   direct?: string | null;
 }
 

@@ -5,10 +5,11 @@ use std::ops::Not;
 use std::time::Duration;
 
 use homing_types::fleet::ADMIN_TAG;
+use homing_types::fleet::limits::CREATOR_LIFETIME;
 use homing_types::{Address, Name, NodeId, PublicKey, RelayRef, Service};
 use serde::{Deserialize, Serialize};
 
-use crate::fleet_admin::{CREATOR_LIFETIME, LedgerUsage};
+use crate::fleet_admin::LedgerUsage;
 use crate::fleets::{FleetRemoval, Invitation, Membership};
 use crate::peers::Path;
 use crate::schema::{Schema, described};

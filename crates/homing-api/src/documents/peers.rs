@@ -49,7 +49,7 @@ pub struct StandIn {
     /// The member, which may be this agent.
     #[serde(flatten)]
     pub member: PeerSummary,
-    /// In a fleet without a relay, the UDP address that new tokens have for it.
+    /// The UDP address that this agent's new tokens have for it.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub direct: Option<std::net::SocketAddr>,
 }

@@ -119,8 +119,10 @@ pub(crate) enum Change {
     // Dials.
     /// A dial led to an authenticated link.
     DialSucceeded { dial: DialId, peer: NodeId },
-    /// A dial led to a link that closed before it was authenticated.
-    DialFailed(DialId),
+    /// One side has turned down the link of a dial before it was authenticated.
+    DialRefused(DialId),
+    /// Such a link has ended for another reason, as when its peer stops.
+    DialCutShort(DialId),
     /// A dial led to this very instance.
     DialledSelf(DialId),
     /// The set of peers that should be connected was brought up to date.
@@ -213,6 +215,8 @@ pub(crate) enum Change {
         outcome: Box<homing_dht::Outcome<Reach, Item>>,
         report: Box<Report>,
     },
+    /// This node's registry holds a record, which belongs in the DHT.
+    RecordRegistered(Box<Record>),
     /// Run a DHT command, if the DHT is enabled.
     RunInDht(Purpose, Box<DhtCommand<Reach, Item>>),
 

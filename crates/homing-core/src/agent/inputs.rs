@@ -41,6 +41,7 @@ impl Agent {
 
             Input::LinkInDoubt { link } => self.part::<Connections>().on_transport_doubt(link),
             Input::LinkCrowded { link } => self.part::<Connections>().on_crowded(link),
+            Input::LinkMoved { link } => self.part::<Connections>().on_peer_moved(link),
             Input::DialledBack { link, address } => {
                 self.part::<Connections>().on_dialled_back(link, address)
             }
@@ -68,7 +69,8 @@ impl Agent {
         self.wake_now();
     }
 
-    fn on_message(&mut self, id: LinkId, message: Message) {
+    fn on_message(&mut self, arrived_on: LinkId, message: Message) {
+        let id = self.state.connections.link_to_handle(arrived_on, &message);
         if !self.part::<Connections>().admit_message(id, &message) {
             return;
         }
@@ -112,10 +114,14 @@ impl Agent {
             (Message::Candidates(candidates), Some(peer)) => {
                 self.part::<Connections>().on_candidates(id, peer, candidates);
             }
-            (Message::DialBack(port), Some(_)) => self.part::<Connections>().on_dial_back(id, port),
-            (Message::Reached(at), Some(peer)) => {
-                self.part::<Instance>().on_reached(id, peer, at.0)
+            (Message::DialBack(at, endpoint), Some(_)) => {
+                self.part::<Connections>().on_dial_back(id, at.0, endpoint);
             }
+            (Message::Reached(at), Some(peer)) => {
+                self.part::<Connections>().note_reached(id, at.0);
+                self.part::<Instance>().on_reached(id, peer, at.0);
+            }
+            (Message::Moved, Some(peer)) => self.part::<Connections>().on_own_move(id, peer),
             (Message::Watch(keys), Some(peer)) => {
                 self.part::<Connections>().on_watch(id, peer, keys)
             }

@@ -6,7 +6,6 @@
 use std::net::{IpAddr, Ipv4Addr, SocketAddr};
 
 use homing_types::ip::is_public;
-use homing_types::limits::DIRECT_ADDRESSES_MAX;
 use homing_types::{InstanceId, NodeId, RelayRef};
 
 use super::state::State;
@@ -33,33 +32,28 @@ pub(super) fn is_relay_here(state: &State, relay: &RelayRef) -> bool {
 
 /// Returns the loopback address of a peer that was last on this host.
 pub(super) fn loopback_of(state: &State, peer: NodeId) -> Option<SocketAddr> {
-    state.connections.last_addresses.get(&peer)?.iter().copied().find(|it| it.ip().is_loopback())
+    state.connections.addresses.all(peer).into_iter().find(|it| it.ip().is_loopback())
 }
 
 /// Returns whether a peer was last on another host.
 pub(super) fn is_elsewhere(state: &State, peer: NodeId) -> bool {
-    state.connections.last_addresses.get(&peer).is_some_and(|last| !last.is_empty())
-        && loopback_of(state, peer).is_none()
+    !state.connections.addresses.all(peer).is_empty() && loopback_of(state, peer).is_none()
 }
 
-/// Returns the last addresses to store for a peer's main door.
-pub(super) fn to_remember(
+/// Returns the loopback address to keep beside `direct`, if a peer's main door is on this host.
+pub(super) fn loopback_for(
     state: &State,
     peer: NodeId,
     endpoint: Option<InstanceId>,
     direct: &[SocketAddr],
-) -> Vec<SocketAddr> {
+) -> Option<SocketAddr> {
     // A run never changes its host, but may notice a new address before this agent does.
     let is_here = match state.connections.doors.get(&peer) {
         Some(door) if Some(door.endpoint) == endpoint => loopback_of(state, peer).is_some(),
         _ => state.settings.multicast_dns && are_own(state, direct),
     };
-    let mut addresses = direct.to_vec();
-    if let Some(first) = direct.first().filter(|it| is_here && !it.ip().is_loopback()) {
-        addresses.truncate(DIRECT_ADDRESSES_MAX - 1);
-        addresses.push((Ipv4Addr::LOCALHOST, first.port()).into());
-    }
-    addresses
+    let first = direct.first().filter(|it| is_here && !it.ip().is_loopback())?;
+    Some((Ipv4Addr::LOCALHOST, first.port()).into())
 }
 
 /// Returns whether an address is private, or in a subnet of the usual size around `own`.

@@ -99,7 +99,7 @@ impl Part for Context<'_, Lookups> {
             let has_found = self.lookups.resolver.has_found(&key);
             if !has_found && self.awaits_slow_neighbour(&key) {
                 self.own().resolver.set_deadline(&key, now.after(LOOKUP_TIMEOUT));
-            } else if has_found || !self.continue_in_dht(&key) {
+            } else if self.is_complete(&key) || !self.continue_in_dht(&key) {
                 let lookup = self.own().resolver.finish(now, &key).map(Box::new);
                 self.emit(Change::LookupEnded { key, lookup });
             }
@@ -142,12 +142,24 @@ impl Context<'_, Lookups> {
             if key == LookupKey::NodeId(self.me) || !dht::has_network(self) {
                 continue;
             }
-            if self.lookups.resolver.has_found(&key) {
+            if self.is_complete(&key) {
                 let now = self.now.mono;
                 self.own().resolver.set_deadline(&key, now);
             } else {
                 self.continue_in_dht(&key);
             }
+        }
+    }
+
+    /// Returns whether a lookup has found all that it looks for.
+    ///
+    /// A neighbour may know just one claimant of a name, because it once looked that one up by its
+    /// ID. Only gossip and the DHT hear of every claimant.
+    fn is_complete(&self, key: &LookupKey) -> bool {
+        let resolver = &self.lookups.resolver;
+        match key {
+            LookupKey::Name(_) => resolver.found_in(key) == Some(Layer::Gossip),
+            LookupKey::NodeId(_) | LookupKey::Address(_) => resolver.has_found(key),
         }
     }
 
@@ -282,7 +294,8 @@ impl Context<'_, Lookups> {
             return;
         }
         let records = records_for(self, peer, &ask.key);
-        if records.is_empty() && ask.delegated == Some(true) && dht::takes_delegated_lookup(self) {
+        let may_lack_some = records.is_empty() || matches!(ask.key, LookupKey::Name(_));
+        if may_lack_some && ask.delegated == Some(true) && dht::takes_delegated_lookup(self) {
             let find = DhtCommand::FindValue { slot: dht::slot(&ask.key) };
             return self.emit(Change::run_in_dht(Purpose::Delegated { link, ask }, find));
         }

@@ -155,7 +155,7 @@ fn knows(state: &State, peer: NodeId) -> bool {
     peer == state.me
         || state.is_related(peer)
         || state.directory.known.record(peer).is_some()
-        || state.connections.last_addresses.contains_key(&peer)
+        || state.connections.addresses.knows(peer)
         || state.dialer.leads.contains_key(&peer)
 }
 

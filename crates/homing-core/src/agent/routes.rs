@@ -63,14 +63,12 @@ fn is_worth_last_addresses(state: &State, peer: NodeId, has_main: bool) -> bool 
     // A dial that is still open or has failed may be for an earlier run at the same addresses.
     let goal = state.dialer.goals.get(&Goal::Peer(peer));
     let was_tried = goal.is_some_and(|it| it.failures() > 0 || !it.is_idle());
-    let door = state.connections.doors.get(&peer);
-    let last = state.connections.last_addresses.get(&peer);
-    let has_moved = door.zip(last).is_some_and(|(door, last)| !last.starts_with(&door.direct));
+    let has_moved = state.connections.addresses.has_report(peer);
     (!has_main || was_tried || has_moved) && fleets::is_stranded(state, peer)
 }
 
 fn to_last_addresses(state: &State, peer: NodeId) -> Option<Route> {
-    to_sockets(state.connections.last_addresses.get(&peer)?)
+    to_sockets(&state.connections.addresses.all(peer))
 }
 
 /// Adds the routes that a ticket, a pointer or a note suggests, unless they are among `routes`.
@@ -132,8 +130,11 @@ pub(super) fn to_instance(state: &State, record: &Record) -> Option<Route> {
 
 pub(super) fn to_main_door(state: &State, peer: NodeId) -> Option<Route> {
     let door = state.connections.doors.get(&peer)?;
-    (!door.direct.is_empty() || !door.relays.is_empty())
-        .then(|| (door.target(), "the addresses that it sent to this agent".to_owned()))
+    if door.relays.is_empty() && state.connections.addresses.of_run(peer).is_empty() {
+        return None;
+    }
+    let target = state.connections.target_of(peer, door);
+    Some((target, "the addresses that it sent to this agent".to_owned()))
 }
 
 /// Returns how long to wait before the first dial of a main door, so that only one side dials.

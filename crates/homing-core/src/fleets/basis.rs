@@ -5,10 +5,11 @@
 //!
 //! 1. What is revoked, closed, replaced or expired is out.
 //! 2. A rename or retag wins, because it is about this very member.
-//! 3. The latest invitation wins, because it is the administrator's latest word.
-//! 4. Within one invitation, a confirmation wins over the token.
+//! 3. So does the invitation of the fleet's creator, whose new host joins with the fleet's usual token.
+//! 4. The latest invitation wins, because it is the administrator's latest word.
+//! 5. Within one invitation, a confirmation wins over the token.
 //!
-//! A confirmation that loses by the third rule is kept. The agent returns to it if the later
+//! A confirmation that loses by the fourth rule is kept. The agent returns to it if the later
 //! invitation ends before a signer has confirmed that too.
 
 use std::time::Duration;
@@ -66,11 +67,32 @@ pub(super) fn offer<'a>(ledger: &'a Ledger, token: &'a Token) -> &'a Notice {
     latest.filter(|_| !is_confirmation(token.notice())).unwrap_or(token.notice())
 }
 
+/// For whom an invitation or a confirmation was meant. The more personal wins, whatever its date.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub(super) enum Standing {
+    AnyHolder,
+    Creator,
+    Assigned,
+}
+
+impl Standing {
+    pub(super) fn of(ledger: &Ledger, notice: &Notice) -> Self {
+        if ledger.is_assignment(notice) {
+            Self::Assigned
+        } else if ledger.is_creators(notice) {
+            Self::Creator
+        } else {
+            Self::AnyHolder
+        }
+    }
+}
+
 /// Orders invitations and confirmations; the greatest is the best.
-pub(super) fn rank(ledger: &Ledger, notice: &Notice) -> (bool, Wall, bool, Wall) {
+pub(super) fn rank(ledger: &Ledger, notice: &Notice) -> (Standing, Wall, bool, Wall) {
+    let standing = Standing::of(ledger, notice);
     match notice.invitation().filter(|_| !is_confirmation(notice)) {
-        Some(invitation) => (false, notice.issued(), false, invitation.expires),
-        None => (ledger.is_assignment(notice), notice.issued(), true, notice.signed()),
+        Some(invitation) => (standing, notice.issued(), false, invitation.expires),
+        None => (standing, notice.issued(), true, notice.signed()),
     }
 }
 
@@ -85,7 +107,7 @@ pub(super) fn handback(notice: &Notice) -> Option<Wall> {
 /// Returns the limits in a member's `pending` confirmation, if the ledger has put them in place of
 /// those that it has signed. They apply at once, because the member may never return.
 ///
-/// A rename or retag also replaces a later token, which a host with only its key uses until it
+/// A rename, a retag or the creator's confirmation also replaces a later token, which a host with only its key uses until it
 /// hears from the fleet.
 #[must_use]
 pub fn replacement<'a>(
@@ -97,7 +119,7 @@ pub fn replacement<'a>(
     let outranks = |pending: &Notice| {
         !membership.is_confirmed()
             && pending.issued() < membership.notice().issued()
-            && ledger.is_assignment(pending)
+            && Standing::of(ledger, pending) > Standing::AnyHolder
     };
     pending.filter(|it| (outranks(it) || !stands(membership.notice())) && stands(it))?.invitation()
 }

@@ -14,6 +14,7 @@ use homing_types::limits::CLOCK_SKEW_MAX;
 use homing_types::{Name, NodeId, Now, PublicKey, Wall};
 use minicbor::bytes::ByteVec;
 
+use super::basis::Standing;
 use super::directory::{Directory, Member};
 use super::limits::{PAGE_MEMBERS_MAX, ROUND, SYNC_BYTES_MAX, UNCONFIRMED_MAX};
 use super::rows::Row;
@@ -273,9 +274,10 @@ impl Directory {
     pub(super) fn is_due(&self, now: Wall, member: &Member) -> bool {
         !member.left
             && self.ledger.needs_confirmation(now, &member.membership)
-            && self
-                .usable_pending(now, member)
-                .is_none_or(|it| member.has_moved_on_from(it) && !self.ledger.is_assignment(it))
+            && self.usable_pending(now, member).is_none_or(|it| {
+                member.has_moved_on_from(it)
+                    && Standing::of(&self.ledger, it) == Standing::AnyHolder
+            })
     }
 
     /// Returns the known member for which this is a valid confirmation, and the best so far.

@@ -60,7 +60,7 @@ mod watches;
 pub mod wire;
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
-use std::net::{IpAddr, SocketAddr};
+use std::net::SocketAddr;
 
 use homing_types::fleet::{FleetId, Ledger, Membership, NoticeId, confirmer_keys};
 use homing_types::{
@@ -236,7 +236,7 @@ struct Peer {
     /// The fleets for which it has left its addresses here.
     deposits: BTreeMap<FleetId, stand_ins::Deposit>,
     /// The addresses that this member has left with it on the current link.
-    deposited: BTreeMap<FleetId, BTreeSet<IpAddr>>,
+    deposited: BTreeMap<FleetId, stand_ins::Deposited>,
 }
 
 /// An action for the caller to perform, in order.

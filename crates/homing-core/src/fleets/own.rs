@@ -7,7 +7,7 @@ use homing_types::fleet::{
 };
 use homing_types::{Name, Now, Wall};
 
-use super::basis::{self, Sources, assigned_name, is_provisional};
+use super::basis::{self, Sources, Standing, assigned_name, is_provisional};
 use super::limits::{CARRIED_MAX, FLEETS_MAX};
 use super::rows::Row;
 use super::{Application, Fleet, Fleets, failure};
@@ -53,7 +53,9 @@ impl Fleets {
             Some(best) if invitation_of(best).key == token.invitation().key => best,
             // A boot script passes the same token for years, and it must not undo a later join.
             Some(best) if offered.issued() < best.issued() => return Ok(false),
-            Some(best) if ledger.is_assignment(best) => return Ok(self.keep_assignment(now, token)),
+            Some(best) if Standing::of(&ledger, best) > Standing::AnyHolder => {
+                return Ok(self.keep_assignment(now, token));
+            }
             // A later token that is about to end would only be handed back.
             Some(_) if basis::handback(offered).is_some_and(|at| at <= now.wall) => {
                 return match invitation_of(offered).expires {

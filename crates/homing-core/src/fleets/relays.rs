@@ -2,6 +2,7 @@
 
 use std::cmp::Reverse;
 use std::collections::{BTreeMap, BTreeSet};
+use std::net::SocketAddr;
 
 use homing_types::fleet::{FleetId, Ledger, Notice, Token, rank_relays};
 use homing_types::{NodeId, Now, RelayRef};
@@ -55,6 +56,11 @@ impl Fleets {
     /// Lists the candidates of one fleet.
     pub(crate) fn relays_of(&self, id: FleetId) -> Vec<RelayRef> {
         of_fleet(self.me, self.relay_ledgers().remove(&id), self.token_relays.get(&id)).relays
+    }
+
+    /// Lists where a fleet's stand-ins were when this agent's token was written.
+    pub(crate) fn stand_ins_of_token(&self, id: FleetId) -> &[SocketAddr] {
+        self.token_relays.get(&id).map_or(&[], |token| &token.stand_ins)
     }
 
     /// Returns a configured relay, or what a fleet lists in place of its certificate.

@@ -29,8 +29,22 @@ use choice::{Candidate, Network};
 #[derive(Default)]
 pub(super) struct Deposit {
     /// Each stand-in's addresses, and the notice behind its membership.
-    fellows: BTreeMap<NodeId, (Vec<SocketAddr>, NoticeId)>,
+    fellows: BTreeMap<NodeId, (Vec<SocketAddr>, Option<bool>, NoticeId)>,
     list: Option<StandIns>,
+}
+
+/// What this member has left with a holder. The ports that a NAT assigns are not part of it, because
+/// they can change all day, and lead nowhere without a relay.
+#[derive(PartialEq, Eq)]
+pub(super) struct Deposited {
+    hosts: BTreeSet<IpAddr>,
+    is_open: bool,
+}
+
+impl Deposited {
+    fn new(direct: &[SocketAddr], is_open: bool) -> Self {
+        Self { hosts: direct.iter().map(SocketAddr::ip).collect(), is_open }
+    }
 }
 
 /// Returns the time over which a crowd spreads its return to a relay.
@@ -62,7 +76,7 @@ impl Fleets {
     }
 
     /// Lists the other stand-ins in the order in which this member tries them: those on its own
-    /// network first. The rest of the order differs from member to member, which spreads the load.
+    /// network first, and then the open ones. The rest of the order differs from member to member, which spreads the load.
     pub(crate) fn stand_ins_to_try(
         &self,
         now: Now,
@@ -71,8 +85,10 @@ impl Fleets {
     ) -> Vec<NodeId> {
         let mut others: Vec<_> = self.stand_ins(now, id).filter(|it| *it != self.me).collect();
         others.sort_by_cached_key(|node| {
-            let theirs = self.addresses_of(id, *node).map(|it| Network::of(&it.direct));
-            (theirs != Some(Network::of(own)), NoticeId::of(&[self.me.0, node.0].concat()))
+            let theirs = self.addresses_of(id, *node);
+            let is_elsewhere = theirs.is_none_or(|it| Network::of(&it.direct) != Network::of(own));
+            let is_closed = theirs.is_none_or(|it| it.is_open != Some(true));
+            (is_elsewhere, is_closed, NoticeId::of(&[self.me.0, node.0].concat()))
         });
         others
     }
@@ -100,12 +116,9 @@ impl Fleets {
         holder: NodeId,
         id: FleetId,
         direct: &[SocketAddr],
+        is_open: bool,
     ) -> bool {
-        // The ports that a NAT assigns can change all day, and lead nowhere without a relay.
-        let is_current = |hosts: &BTreeSet<IpAddr>| {
-            direct.iter().all(|it| hosts.contains(&it.ip()))
-                && hosts.iter().all(|host| direct.iter().any(|it| it.ip() == *host))
-        };
+        let is_current = |left: &Deposited| *left == Deposited::new(direct, is_open);
         self.has_greeted(holder)
             && !self.peers[&holder].deposited.get(&id).is_some_and(is_current)
             && self.is_in_sync(holder, id)
@@ -114,7 +127,7 @@ impl Fleets {
 
     pub(crate) fn deposit(&mut self, holder: NodeId, id: FleetId, own: Addresses) {
         if let Some(peer) = self.peers.get_mut(&holder) {
-            peer.deposited.insert(id, own.direct.iter().map(SocketAddr::ip).collect());
+            peer.deposited.insert(id, Deposited::new(&own.direct, own.is_open == Some(true)));
             self.send(holder, id, Exchange::Addresses(own));
         }
     }
@@ -122,6 +135,12 @@ impl Fleets {
     pub(super) fn on_addresses(&mut self, now: Now, from: NodeId, id: FleetId, theirs: Addresses) {
         let Some(peer) = self.peers.get_mut(&from) else { return };
         peer.deposits.insert(id, Deposit::default());
+
+        // It may be a better stand-in than one that has a place.
+        if theirs.is_open == Some(true) && self.stand_ins(now, id).any(|it| !self.is_open(id, it)) {
+            self.choose_soon(now, id);
+        }
+
         self.set_addresses(now, id, from, theirs);
         self.report(from);
         self.queue_for_stand_ins(id, from);
@@ -135,8 +154,18 @@ impl Fleets {
             fleet.directory.member(**node).is_some_and(|member| member.status.running)
         };
         let running = fleet.stand_ins.members.iter().filter(is_running).count();
-        let is_due = running < choice::places(0) || self.current_crowd(id) > self.crowd(id);
-        if self.public && is_due && self.choices_due.get(&id).is_none() {
+        if running < choice::places(0) || self.current_crowd(id) > self.crowd(id) {
+            self.choose_soon(now, id);
+        }
+    }
+
+    /// Returns whether strangers are known to get through to a member.
+    pub(crate) fn is_open(&self, id: FleetId, node: NodeId) -> bool {
+        self.addresses_of(id, node).is_some_and(|it| it.is_open == Some(true))
+    }
+
+    fn choose_soon(&mut self, now: Now, id: FleetId) {
+        if self.public && self.choices_due.get(&id).is_none() {
             self.choices_due.set(id, Some(now.mono.after(STAND_INS_BATCH)));
         }
     }
@@ -229,7 +258,8 @@ impl Fleets {
         for node in self.stand_ins(now, id).filter(|node| *node != to) {
             let Some(member) = self.fleets[&id].directory.member(node) else { continue };
             let Some(addresses) = member.addresses.clone() else { continue };
-            let edition = (addresses.direct.clone(), member.membership.notice().id());
+            let edition =
+                (addresses.direct.clone(), addresses.is_open, member.membership.notice().id());
             if told.remove(&node).as_ref() != Some(&edition) {
                 let membership = member.membership.bytes().to_vec().into();
                 news.push(Fellow { member: node, membership, addresses });

@@ -211,6 +211,9 @@ pub struct Addresses {
     /// Since when the member has been running there.
     #[n(2)]
     pub since: Wall,
+    /// Whether a stranger on another network has got through to it.
+    #[n(3)]
+    pub is_open: Option<bool>,
 }
 
 /// A member to dial if the relay fails.

@@ -232,7 +232,7 @@ pub enum Command {
         /// The record, verified.
         record: Box<Record>,
     },
-    /// Publishes a batch of registered records with one write. Skips expired and known records.
+    /// Publishes a batch of registered records with one write. Skips expired records.
     OfferBatch(Vec<Record>),
     /// Loads stored gossip entries after startup. The flag marks records registered on this node.
     RestoreGossip(Vec<(Record, bool)>),

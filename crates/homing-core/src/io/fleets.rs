@@ -62,13 +62,16 @@ pub struct TokenRelays {
     pub signed: Wall,
     /// The relays, in the token's order.
     pub relays: Vec<RelayRef>,
+    /// The addresses of the members that stood in for them.
+    pub stand_ins: Vec<std::net::SocketAddr>,
 }
 
 impl TokenRelays {
-    /// Takes the relays and the date from a token.
+    /// Takes the relays, their stand-ins and the date from a token.
     #[must_use]
     pub fn of(token: &Token) -> Self {
-        Self { signed: token.notice().signed(), relays: token.relays.clone() }
+        let (relays, stand_ins) = (token.relays.clone(), token.stand_ins.clone());
+        Self { signed: token.notice().signed(), relays, stand_ins }
     }
 }
 

@@ -56,6 +56,8 @@ pub enum DialError {
     Unreachable(String),
     /// There was no address, or none that this node can use.
     NoAddress,
+    /// This node's own endpoint answered.
+    Myself,
     /// The relay itself could not be reached or gave no record.
     Relay(String),
     /// The record of the relay's node is expired or from the future, so one of the clocks is wrong.

@@ -1,7 +1,7 @@
 //! Picks which duplicate link to close, so that both sides agree without negotiating.
 //!
 //! * Between the same endpoints, the older link stays because it may have streams.
-//! * A link that streams crowd gives way to a confirmed one.
+//! * A link that streams crowd, or whose dialler has moved, gives way to a confirmed one.
 //! * After simultaneous dials, the link dialled by the lower node ID stays.
 //! * If one side dialled twice, it closes the later link, since only it knows the order.
 //! * A confirmed link between the main doors replaces all other links to that instance.
@@ -9,25 +9,27 @@
 //! Both links stay while the winner is suspect or silent, because it may be dead. Between the same
 //! endpoints, the loser must not be silent either. The choice is repeated once the probe is answered.
 
+use std::collections::BTreeMap;
+
 use homing_types::{InstanceId, Mono, NodeId};
 
 use super::Link;
 use crate::io::LinkId;
 use crate::limits::{CROSSING, SILENCE_SUSPECT};
 
-/// Selects the redundant links among a peer's authenticated `links`. `remote_main` is the peer's
-/// main endpoint, if announced.
+/// Selects the redundant links among a peer's authenticated `links`, each with the one that stays in
+/// its place. `remote_main` is the peer's main endpoint, if announced.
 pub(crate) fn redundant(
     now: Mono,
     links: &[&Link],
     me: NodeId,
     peer: NodeId,
     remote_main: Option<InstanceId>,
-) -> Vec<LinkId> {
-    let mut closed = Vec::new();
+) -> BTreeMap<LinkId, LinkId> {
+    let mut closed = BTreeMap::new();
     for (i, a) in links.iter().enumerate() {
         for b in &links[i + 1..] {
-            if closed.contains(&a.id) || closed.contains(&b.id) {
+            if closed.contains_key(&a.id) || closed.contains_key(&b.id) {
                 continue;
             }
             let Some((winner, loser)) = order(a, b, me < peer, remote_main) else { continue };
@@ -35,12 +37,12 @@ pub(crate) fn redundant(
             // A main link that comes up later than the front link is probed at other times.
             if winner.remote == loser.remote
                 && winner.local_main == loser.local_main
-                && !loser.is_crowded
+                && !loser.needs_replacing()
             {
                 heard = heard.min(loser.liveness.heard);
             }
             if !winner.liveness.is_suspected() && now.since(heard) < SILENCE_SUSPECT {
-                closed.push(loser.id);
+                closed.insert(loser.id, winner.id);
             }
         }
     }
@@ -73,9 +75,9 @@ fn order<'l>(
             _ => None,
         };
     }
-    if a.is_crowded != b.is_crowded {
-        let (free, crowded) = if a.is_crowded { (b, a) } else { (a, b) };
-        return free.is_confirmed().then_some((free, crowded));
+    if a.needs_replacing() != b.needs_replacing() {
+        let (replacement, replaced) = if a.needs_replacing() { (b, a) } else { (a, b) };
+        return replacement.is_confirmed().then_some((replacement, replaced));
     }
     let (older, newer) = if a.up_at <= b.up_at { (a, b) } else { (b, a) };
     if newer.up_at.since(older.up_at) >= CROSSING {

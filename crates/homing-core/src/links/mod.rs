@@ -69,6 +69,8 @@ pub(crate) struct Link {
     pub budgets: BTreeMap<&'static str, Bucket>,
     /// Whether streams on its connection can hold up its messages.
     pub is_crowded: bool,
+    /// Whether the side that dialled it has another address by now.
+    pub has_moved: bool,
     /// Whether the transport reports a relayed path.
     pub relayed: bool,
     /// When the transport last had a reason to believe that the link is broken.
@@ -98,6 +100,8 @@ pub(crate) struct DialBack {
     pub theirs: Option<SocketAddr>,
     /// Where the peer says that it sees this agent.
     pub ours: Option<SocketAddr>,
+    /// Where the peer has reached this agent, when it was asked to try.
+    pub reached_at: Option<SocketAddr>,
     /// When this agent last dialled the peer back.
     pub served_at: Option<Mono>,
 }
@@ -141,6 +145,7 @@ impl Link {
             software: None,
             budgets: BTreeMap::new(),
             is_crowded: false,
+            has_moved: false,
             relayed: false,
             doubted_at: None,
             early_record: None,
@@ -151,6 +156,11 @@ impl Link {
     /// Returns whether protocols other than the DHT may use the link.
     pub(crate) fn is_usable(&self) -> bool {
         !self.brief && self.last_sent.record.is_some()
+    }
+
+    /// Returns whether the side that dialled the link has to dial another in its place.
+    pub(crate) fn needs_replacing(&self) -> bool {
+        self.is_crowded || self.has_moved
     }
 
     pub(crate) fn peer(&self) -> Option<NodeId> {

@@ -5,7 +5,7 @@ use std::time::Duration;
 use homing_types::{IdentityKey, InstanceId, Mono, NodeId};
 
 use super::admission::Admission;
-use super::duplicates::redundant;
+use super::duplicates;
 use super::liveness::{Liveness, Verdict, probe_after};
 use super::rate::Bucket;
 use super::redial::{Redial, backoff};
@@ -112,6 +112,16 @@ fn many_links_are_probed_more_slowly() {
     let per_second = links as u128 * 1_000 / probe_after(links).as_millis();
     assert!(per_second <= u128::from(PROBES_PER_SECOND_MAX));
     assert_eq!(probe_after(1), Duration::from_millis(800));
+}
+
+fn redundant(
+    now: Mono,
+    links: &[&Link],
+    me: NodeId,
+    peer: NodeId,
+    remote_main: Option<InstanceId>,
+) -> Vec<LinkId> {
+    duplicates::redundant(now, links, me, peer, remote_main).into_keys().collect()
 }
 
 #[test]

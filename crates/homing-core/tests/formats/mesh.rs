@@ -136,7 +136,11 @@ fn messages() -> Vec<(&'static str, Message)> {
         ("pong", Message::Pong(u64::MAX)),
         ("pace", Message::Pace(7_800)),
         ("hello: seen", Message::Hello(Hello { seen: Some(Socket(sockets()[0])), ..plain })),
-        ("dial back", Message::DialBack(4_433)),
+        (
+            "dial back",
+            Message::DialBack(Socket(([192, 0, 2, 1], 4_433).into()), InstanceId([7; 32])),
+        ),
+        ("moved", Message::Moved),
         ("reached", Message::Reached(Socket(sockets()[0]))),
         ("echo", Message::Echo(500)),
         ("echo reply", Message::EchoReply(EchoReply { token: 500, refused: None })),
@@ -299,7 +303,11 @@ fn fleet_messages_match_their_vectors() {
     let edition =
         Edition { member, from: homing_types::Wall(2), signed: homing_types::Wall(1), left: false };
     let census = Census { at: homing_types::Wall(2), members: 3 };
-    let addresses = Addresses { direct: vec![([192, 0, 2, 1], 4433).into()], since: census.at };
+    let addresses = Addresses {
+        direct: vec![([192, 0, 2, 1], 4433).into()],
+        since: census.at,
+        is_open: Some(true),
+    };
     let addressed = Listing { addresses: Some(addresses.clone()), ..listing.clone() };
     let stand_ins = StandIns { at: census.at, members: vec![member], crowd: 400 };
     let worker = || "worker".parse().unwrap();

@@ -1,8 +1,9 @@
 //! Passes registered records to the agent for gossip and the DHT.
 //!
 //! ```text
-//! registration ─► bounded queue ──────────────────────────────┐
-//! startup, overflow, failure ─► compare database with gossip ─┴─► one batch at a time ─► agent
+//! registration ─► bounded queue ─────────────────────┐
+//! startup ─► the whole database ─────────────────────┼─► one batch at a time ─► agent
+//! overflow, failure ─► compare database with gossip ─┘
 //! ```
 //! A user's command waits for at most two batches. The queue may be lost in a crash, because the
 //! registry's database holds every acknowledged record.
@@ -55,6 +56,14 @@ impl Announcer {
     }
 }
 
+/// Which of the registered records to offer.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Wanted {
+    All,
+    /// Those that gossip lacks.
+    Missing,
+}
+
 struct Worker {
     storage: Arc<dyn Storage>,
     agent: AgentHandle,
@@ -72,24 +81,27 @@ impl Worker {
     }
 
     async fn resync_on_demand(&self) {
+        // What gossip has from an earlier run may be in no DHT any more.
+        let mut wanted = Wanted::All;
         loop {
-            let complete = self.offer_missing().await.is_some();
+            let complete = self.offer_stored(wanted).await.is_some();
             tokio::time::sleep(RESYNC_PAUSE).await;
             if complete {
+                wanted = Wanted::Missing;
                 self.resync.notified().await;
             }
         }
     }
 
-    /// Offers every registered record that gossip lacks. Returns `None` if it was interrupted.
-    async fn offer_missing(&self) -> Option<()> {
+    /// Offers the registered records. Returns `None` if it was interrupted.
+    async fn offer_stored(&self, wanted: Wanted) -> Option<()> {
         let mut after = 0;
         loop {
             let page = self.storage.registered(after, BATCH_MAX).await.ok()?;
             let Some(last) = page.last() else { return Some(()) };
             after = last.position;
             let mut batch = Vec::new();
-            for summary in self.missing(page).await? {
+            for summary in self.select(page, wanted).await? {
                 match self.storage.entity(&summary.node_id).await {
                     Ok(entity) => batch.extend(entity.map(|entity| entity.record)),
                     Err(error) if error.is_temporary() => return None,
@@ -100,11 +112,12 @@ impl Worker {
         }
     }
 
-    async fn missing(&self, mut page: Vec<Summary>) -> Option<Vec<Summary>> {
+    async fn select(&self, mut page: Vec<Summary>, wanted: Wanted) -> Option<Vec<Summary>> {
         let query = move |agent: &Agent| {
             let is_known =
                 |s: &Summary| agent.gossiped(&s.node_id).is_some_and(|r| r.digest() == s.digest);
-            page.retain(|summary| summary.node_id != agent.node_id() && !is_known(summary));
+            let is_wanted = |summary: &Summary| wanted == Wanted::All || !is_known(summary);
+            page.retain(|summary| summary.node_id != agent.node_id() && is_wanted(summary));
             page
         };
         self.agent.query(query).await.ok()

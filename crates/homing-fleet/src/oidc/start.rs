@@ -98,7 +98,7 @@ impl Startup {
         let code = &application.code;
         let only_name = || code.invitation().names.as_ref()?.to_string().parse().ok();
         config.name = config.name.take().or_else(only_name);
-        let empty = || TokenRelays { signed: code.notice().signed(), relays: Vec::new() };
+        let empty = || TokenRelays { signed: code.notice().signed(), ..TokenRelays::default() };
         let known = &mut self.token_relays.entry(code.ledger().id()).or_insert_with(empty).relays;
         for relay in &code.relays {
             if !known.iter().any(|other| other.is_same_relay(relay)) {

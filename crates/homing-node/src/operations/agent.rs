@@ -39,6 +39,7 @@ impl Node {
             })
             .await?;
         self.check_key().await?;
+        self.fleet_monitor().refresh().await?;
         let dht = self.dht_brief().await?;
         let shared = &self.shared;
         let (facts, now) = (shared.transport.facts(), self.now());

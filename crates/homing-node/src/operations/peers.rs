@@ -1,5 +1,6 @@
 //! `status`, `ping`, `resolve`, `peers`, aliases.
 
+use std::collections::BTreeMap;
 use std::collections::BTreeSet;
 use std::time::Duration;
 
@@ -65,14 +66,15 @@ impl Node {
         self.query(move |agent| {
             let mut all = Vec::new();
             for fleet in agent.fleets(now) {
-                let for_relay = fleet.stand_ins.into_iter().map(|(node, name)| (node, name, None));
-                let for_tokens = agent.token_stand_ins(fleet.ledger.id()).into_iter();
-                let for_tokens =
-                    for_tokens.map(|(node, at)| (node, agent.peer(now, node).name, Some(at)));
-                all.extend(for_relay.chain(for_tokens).map(|(node_id, name, direct)| StandIn {
+                let in_tokens = BTreeMap::from_iter(agent.token_stand_ins(fleet.ledger.id()));
+                let mut names = BTreeMap::from_iter(fleet.stand_ins);
+                for &node in in_tokens.keys() {
+                    names.entry(node).or_insert_with(|| agent.peer(now, node).name);
+                }
+                all.extend(names.into_iter().map(|(node_id, name)| StandIn {
                     fleet: fleet.ledger.name().to_string(),
                     member: PeerSummary { name, address: Address::of(&node_id), node_id },
-                    direct,
+                    direct: in_tokens.get(&node_id).copied(),
                 }));
             }
             all.sort_by_cached_key(|it| (it.fleet.clone(), it.member.label()));

@@ -377,6 +377,7 @@ impl Mesh {
             | Input::LinkInDoubt { link }
             | Input::LinkAlive { link }
             | Input::DialledBack { link, .. }
+            | Input::LinkMoved { link }
             | Input::LinkCrowded { link } => (4, link.0),
             Input::DialFailed { dial, .. } => (5, dial.0),
             Input::Endpoint(_) => (6, 0),

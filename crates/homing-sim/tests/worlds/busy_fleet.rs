@@ -53,6 +53,12 @@ fn no_call_fails_while_a_relay_is_late_with_news_of_the_hub() {
     }
 }
 
+/// The hub accepts a link and stops before its `Hello`, which a caller took for a refusal.
+#[test]
+fn no_call_fails_because_the_hub_stops_during_its_dial() {
+    holds(&Scenario::named("busy-fleet").expect("built in"), 6);
+}
+
 #[test]
 fn without_loss_access_ends_in_half_a_second_however_slow_the_disks_are() {
     let weather = Scenario::named("calm").expect("built in").weather;

@@ -176,6 +176,11 @@ impl Choice {
         self.pace.on_announced(now, pause);
     }
 
+    /// Returns whether the peer has asked for such a pause lately.
+    pub(crate) fn has_crowd(&self, now: Mono) -> bool {
+        !self.pace.pause(now).is_zero()
+    }
+
     /// Follows the peer's decision, since only a sender sees the faults of its direction.
     pub(crate) fn on_told(&mut self, now: Mono, fault: PathFault, length: Duration) {
         if length.is_zero() {

@@ -42,7 +42,7 @@ impl Pace {
         self.next_question
     }
 
-    fn pause(&self, now: Mono) -> Duration {
+    pub(super) fn pause(&self, now: Mono) -> Duration {
         if now < self.expires { self.longest } else { Duration::ZERO }
     }
 }

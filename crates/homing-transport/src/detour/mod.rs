@@ -13,6 +13,7 @@
 
 pub(crate) mod entry;
 mod left_paths;
+mod migrations;
 mod peer;
 mod punches;
 mod readings;

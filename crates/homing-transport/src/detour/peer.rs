@@ -9,6 +9,7 @@ use futures_util::StreamExt;
 use futures_util::future::OptionFuture;
 use futures_util::stream::{BoxStream, SelectAll};
 use homing_congestion::{Meter, Traffic};
+use homing_core::io::Input;
 use homing_os::clock;
 use homing_types::Mono;
 use iroh::endpoint::{Connection, Path, WeakConnectionHandle};
@@ -19,12 +20,14 @@ use tracing::{debug, info};
 
 use super::entry::{self, Entry};
 use super::left_paths::LeftPaths;
+use super::migrations::Migrations;
 use super::readings::{meter_of, peers_path, query_carriers, route_of};
 use super::selector::Rank;
 use super::send;
 use super::table::Peer;
 use super::wire::{Frame, Signal};
 use crate::activity;
+use crate::choice::PathFault;
 use crate::choice::agreement::Agreement;
 use crate::choice::direct::{Action, Route};
 use crate::choice::headroom::PADDING_BYTES;
@@ -42,6 +45,8 @@ const ENTRY_LINGER: Duration = Duration::from_secs(2);
 /// A question fills a TCP segment, because a small one would pass an MTU black hole that stops the
 /// detour. The vain move would then keep QUIC from finding a smaller packet size for seconds.
 const QUESTION_BYTES: usize = 1_500;
+/// How long a pair stays on the detour in order to give up a path that has migrated.
+const STAY_AFTER_MIGRATION: Duration = Duration::from_secs(2);
 
 /// Fires when the meter of a path in use rings.
 #[derive(Default)]
@@ -60,6 +65,7 @@ struct Watcher {
     bell: Arc<Bell>,
     route: Route,
     agreement: Agreement,
+    migrations: Migrations,
     ranks: Vec<(SocketAddr, Rank)>,
     /// The meters of the paths from which data is kept back.
     being_left: Vec<Meter>,
@@ -79,6 +85,7 @@ pub(super) async fn run(shared: Arc<Shared>, endpoint: EndpointId, peer: Arc<Pee
         peer: peer.clone(),
         bell: Arc::default(),
         route: Route::Relay,
+        migrations: Migrations::default(),
         ranks: Vec::new(),
         being_left: Vec::new(),
         left_paths: LeftPaths::default(),
@@ -131,7 +138,12 @@ impl Watcher {
         let route = open.iter().find_map(route_of).unwrap_or(self.route);
         let now = clock::since_boot();
         let own = if let Route::Direct(address) = route { Some(address) } else { None };
-        let is_following = self.agreement.sample(now, own, peers_path(&open));
+        let migrated = self.migrations.review(&open, &Waker::from(self.bell.clone()));
+        let former: Vec<_> = self.migrations.former().collect();
+        let is_following = self.agreement.sample(now, own, peers_path(&open, &former));
+        if migrated.iter().any(|it| self.could_fall_back_on_relay(it)) {
+            self.begin_short_stay(now);
+        }
         if route == Route::Relay && !self.peer.choice.lock().has_alternative() {
             return;
         }
@@ -143,6 +155,7 @@ impl Watcher {
         self.arrange_paths(now, &open);
         self.save_data(&open);
         self.free_stranded_data(now, &open);
+        self.report_to_core(now, &migrated, &actions);
         // A stranger's link carries no stream, and is simply dialled again.
         if self.shared.admission.holds(instance_of(self.endpoint)) {
             for action in actions {
@@ -151,6 +164,41 @@ impl Watcher {
             if is_following {
                 debug!(endpoint = %self.endpoint.fmt_short(), ?route, "following the peer to its path");
                 self.shared.detours.punches.moves.notify_one();
+            }
+        }
+    }
+
+    /// Returns whether a connection has streams that QUIC would send through the relay, once iroh has
+    /// selected another direct path than theirs.
+    fn could_fall_back_on_relay(&self, connection: &Connection) -> bool {
+        let pooled = self.shared.streams.connections_with(instance_of(self.endpoint));
+        pooled.iter().any(|it| it.stable_id() == connection.stable_id())
+            && connection.paths().iter().any(|path| path.is_relay())
+    }
+
+    /// Has both ends leave their direct path for a moment. The peer then opens it anew on each of its
+    /// connections, which shows iroh the new address.
+    fn begin_short_stay(&self, now: Mono) {
+        let (fault, length) = (PathFault::Silent, STAY_AFTER_MIGRATION);
+        self.peer.choice.lock().on_told(now, fault, length);
+        send(&self.shared, self.endpoint, Frame::Signal(Signal::Stay(fault, length)));
+    }
+
+    /// Tells the core of the links that have migrated, or whose only path has fallen silent.
+    fn report_to_core(&self, now: Mono, migrated: &[Connection], actions: &[Action]) {
+        // The core hardly probes an idle link, and no relay could tell it that the peer is lost. A
+        // hub's silence means nothing, because all its paths seem silent when it falls behind.
+        let is_lost = actions.contains(&Action::Search)
+            && matches!(self.route, Route::Direct(_))
+            && !self.shared.has_working_relay()
+            && !self.peer.choice.lock().has_crowd(now);
+
+        for link in self.shared.links.ids_with(instance_of(self.endpoint)) {
+            let Some(handle) = self.shared.links.handle(link) else { continue };
+            if migrated.iter().any(|connection| handle.is_on(connection)) {
+                self.shared.emit_soon(Input::LinkMoved { link });
+            } else if is_lost {
+                self.shared.emit_soon(Input::LinkInDoubt { link });
             }
         }
     }
@@ -225,7 +273,9 @@ impl Watcher {
         let avoided = self.agreement.avoided().map(|it| (it, Rank::Avoided));
         let followed = self.agreement.followed().map(|it| (it, Rank::Followed));
         // Of two ranks for one address, the later counts.
-        self.set_ranks([detour, doubted, avoided, followed].into_iter().flatten().collect());
+        let former = self.migrations.former().map(|it| (it, Rank::Former));
+        let ranks = [detour, doubted, avoided, followed].into_iter().flatten().chain(former);
+        self.set_ranks(ranks.collect());
     }
 
     /// Begins or ends keeping data back, as the choice says.

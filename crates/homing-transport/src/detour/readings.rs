@@ -1,5 +1,6 @@
 //! Reads from iroh's connections what the choice of a path needs.
 
+use std::net::SocketAddr;
 use std::time::Duration;
 
 use homing_congestion::Meter;
@@ -36,12 +37,16 @@ pub(super) fn query_carriers(shared: &Shared, endpoint: InstanceId) -> Vec<Conne
     open
 }
 
-/// Returns the direct path of the accepted connections that lack the selected one.
-pub(super) fn peers_path(open: &[Connection]) -> Option<PeersPath> {
+/// Returns the direct path of the accepted connections that lack the selected one, unless it is
+/// known only by a `former` address.
+pub(super) fn peers_path(open: &[Connection], former: &[SocketAddr]) -> Option<PeersPath> {
     let accepted = open.iter().filter(|it| it.side().is_server() && route_of(it).is_none());
     let paths = accepted.filter_map(|connection| {
         let paths = connection.paths();
         let (path, address) = first_direct(connection, &paths)?;
+        if former.contains(&address) {
+            return None;
+        }
         let stats = path.stats();
         Some(PeersPath { address, signs_of_life: signs_among(&stats.frame_rx), rtt: stats.rtt })
     });

@@ -5,6 +5,7 @@ use std::net::SocketAddr;
 use std::time::Duration;
 
 use homing_congestion::Meter;
+use homing_types::ip::is_public;
 use iroh::endpoint::transports::{
     FourTuple, PathSelection, PathSelectionContext, PathSelectionData, PathSelector,
 };
@@ -14,6 +15,8 @@ use parking_lot::Mutex;
 const CHANGE_COST: Duration = Duration::from_millis(5);
 /// By how much IPv4 must beat IPv6, which has no NAT to forget the path.
 const IPV4_COST: Duration = Duration::from_millis(3);
+/// By how much a public IPv4 address must beat a private one. Clouds bill the traffic that passes it.
+const PUBLIC_COST: Duration = Duration::from_millis(20);
 
 /// The kinds of path, best first. Round trips only decide within a kind.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -25,6 +28,8 @@ pub(super) enum Rank {
     /// It beats a detour that is merely still open, because that has not answered. Leaving would
     /// also end the doubt, so that the traffic would go back and forth.
     Doubted,
+    /// The peer has left this address. Its connections still work, because QUIC has followed it.
+    Former,
     Detour,
     /// A direct path that has just been left for another.
     Avoided,
@@ -66,6 +71,7 @@ impl Selector {
         &self,
         path: &PathSelectionData<'_>,
         used: Option<&FourTuple>,
+        has_private_path: bool,
     ) -> Option<(Rank, Duration)> {
         let way = path.network_path();
         let rtt = path.stats()?.rtt;
@@ -74,7 +80,10 @@ impl Selector {
         let rank = self.ranks.lock().get(remote).copied().unwrap_or(Rank::Direct);
         // A busy path's round trip includes its own queue, so any idle path would beat it.
         let shortest = self.shortest_round_trip(*remote).filter(|_| Some(way) == used);
-        Some((rank, shortest.unwrap_or(rtt) + change + IPV4_COST * u32::from(remote.is_ipv4())))
+
+        let is_billed = has_private_path && remote.is_ipv4() && is_public(remote.ip());
+        let extra = IPV4_COST * u32::from(remote.is_ipv4()) + PUBLIC_COST * u32::from(is_billed);
+        Some((rank, shortest.unwrap_or(rtt) + change + extra))
     }
 
     fn shortest_round_trip(&self, address: SocketAddr) -> Option<Duration> {
@@ -82,9 +91,18 @@ impl Selector {
     }
 }
 
+/// Returns whether a path stays within a private network. Loopback leads to a detour or a forwarder.
+fn is_private(path: &PathSelectionData<'_>) -> bool {
+    let FourTuple::Ip { remote, .. } = path.network_path() else { return false };
+    !is_public(remote.ip()) && !remote.ip().is_loopback()
+}
+
 impl PathSelector for Selector {
     fn select(&self, context: &PathSelectionContext<'_>) -> PathSelection {
-        let open = context.paths().filter_map(|it| Some((self.cost(&it, context.current())?, it)));
+        let (used, has_private_path) =
+            (context.current(), context.paths().any(|it| is_private(&it)));
+        let open =
+            context.paths().filter_map(|it| Some((self.cost(&it, used, has_private_path)?, it)));
         let mut selection = PathSelection::none();
         if let Some((_, best)) = open.min_by_key(|(cost, _)| *cost) {
             selection.set(&best);

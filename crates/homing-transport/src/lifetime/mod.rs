@@ -20,6 +20,7 @@ use tokio::sync::Notify;
 use tokio::time::{sleep, timeout};
 use tracing::{debug, info};
 
+use self::stranded::Vigil;
 use self::verdict::{Counts, Evidence, History, Verdict};
 use crate::detour::entry::first_direct;
 use crate::doors::remote_of;
@@ -38,6 +39,7 @@ pub(crate) fn watch(shared: &Arc<Shared>, connection: &Connection, retired: Arc<
         retired: Some(retired),
         address: None,
         history: History::new(clock::since_boot()),
+        vigil: Vigil::default(),
     };
     task::spawn(monitor.run());
 }
@@ -71,6 +73,7 @@ struct Monitor {
     /// The peer's end of the latest direct path.
     address: Option<SocketAddr>,
     history: History,
+    vigil: Vigil,
 }
 
 impl Monitor {
@@ -133,12 +136,17 @@ impl Monitor {
         });
         let expects_streams = self.retired.is_some() && shared.links.reaches(endpoint);
         let is_vouched_for = self.retired.is_some() && self.link(&shared).is_some();
+        if verdict != Verdict::Doubtful {
+            self.vigil = Vigil::default();
+        }
+
         match verdict {
             Verdict::Doubtful => {
                 if self.history.is_long_outage() {
                     shared.streams.doubt(&connection);
                 }
                 probe(&shared, &connection);
+                self.vigil.on_silence(&shared, &connection);
             }
             Verdict::Expired => spans::close(&connection, RESET_REFUSED, "silent for too long"),
             // Its keep-alives would cost both sides and their relay for ever. Only the dialler

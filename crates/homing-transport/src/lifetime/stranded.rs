@@ -1,9 +1,12 @@
-//! Closes the connections that keep a dial from reaching a peer which is known to be there.
+//! Closes the silent connections with a peer that is known to be there.
 //!
 //! iroh sends every handshake along the path that it last selected for the peer, until the last
 //! connection has closed. A silent connection is kept for over two minutes, so after a change of
 //! address it can hold up all dials for that long. Streams must survive an outage, so a silent
 //! connection is closed only if the peer answers on a path that the connection does not have.
+//!
+//! [`make_way`] does so beside a dial. [`Vigil`] does so beside a link that has come up by itself,
+//! because the peer may have closed its end of the connection while it could not reach us.
 
 use std::collections::BTreeMap;
 use std::future::pending;
@@ -11,12 +14,13 @@ use std::net::SocketAddr;
 use std::time::Duration;
 
 use homing_os::clock;
-use homing_types::InstanceId;
+use homing_types::{InstanceId, Mono};
 use iroh::endpoint::{Connection, Path};
 use tokio::time::sleep;
 
 use super::probe;
 use crate::activity::{acknowledgements, signs_of_life};
+use crate::doors::remote_of;
 use crate::shared::Shared;
 use crate::stream::RESET_REFUSED;
 use crate::{in_use, spans, whois};
@@ -27,6 +31,8 @@ const HEAD_START: Duration = Duration::from_millis(500);
 const PERIOD: Duration = Duration::from_millis(250);
 /// How long a connection may stay silent once its peer has answered. That is time for a detour.
 const PATIENCE: Duration = Duration::from_secs(4);
+/// The same while no relay works, with four round trips on top.
+const PATIENCE_WITHOUT_RELAY: Duration = Duration::from_secs(1);
 /// The same for one that has lost its only path. A punch saves that at once, or not at all.
 const PATIENCE_WITHOUT_PATH: Duration = Duration::from_millis(500);
 
@@ -132,8 +138,8 @@ impl<'a> Suspects<'a> {
         loop {
             let mut silent = self.probe_silent();
             let waited = clock::since_boot().since(began);
-            for connection in silent.extract_if(.., |it| waited >= patience(it)) {
-                spans::close(&connection, RESET_REFUSED, "the peer answers only elsewhere");
+            for connection in silent.extract_if(.., |it| waited >= patience(self.shared, it)) {
+                close(&connection);
             }
             if silent.is_empty() {
                 return;
@@ -144,6 +150,49 @@ impl<'a> Suspects<'a> {
     }
 }
 
-fn patience(connection: &Connection) -> Duration {
-    if in_use::path(&connection.paths()).is_some() { PATIENCE } else { PATIENCE_WITHOUT_PATH }
+fn patience(shared: &Shared, connection: &Connection) -> Duration {
+    if in_use::path(&connection.paths()).is_none() {
+        PATIENCE_WITHOUT_PATH
+    } else if shared.has_working_relay() {
+        PATIENCE
+    } else {
+        PATIENCE.min(PATIENCE_WITHOUT_RELAY + 4 * in_use::rtt(connection))
+    }
+}
+
+fn close(connection: &Connection) {
+    spans::close(connection, RESET_REFUSED, "the peer answers only elsewhere");
+}
+
+/// Compares a connection that does not answer with the links to its peer.
+#[derive(Default)]
+pub(super) struct Vigil {
+    /// The acknowledgements on the links at the previous check.
+    acknowledgements: Option<u64>,
+    /// Since when the links have answered at every check.
+    answered_since: Option<Mono>,
+}
+
+impl Vigil {
+    /// Takes one more check at which the connection was silent, and closes it if it is stranded.
+    pub(super) fn on_silence(&mut self, shared: &Shared, connection: &Connection) {
+        if shared.has_working_relay() && has_relayed_path(connection) {
+            *self = Self::default();
+            return;
+        }
+
+        let links = shared.links.connections_with(remote_of(connection));
+        let count = links.iter().map(acknowledgements).sum();
+        let has_answered =
+            self.acknowledgements.replace(count).is_some_and(|before| count > before);
+        for link in &links {
+            probe(shared, link);
+        }
+
+        let now = clock::since_boot();
+        self.answered_since = has_answered.then(|| self.answered_since.unwrap_or(now));
+        if self.answered_since.is_some_and(|since| now.since(since) >= PATIENCE) {
+            close(connection);
+        }
+    }
 }

@@ -60,6 +60,10 @@ pub const ISSUER_TEXT_BYTES_MAX: usize = 512;
 pub const TOKEN_CHARS_MAX: usize = 120_000;
 /// Maximum number of peers in a token.
 pub const TOKEN_PEERS_MAX: usize = 8;
+/// The addresses of stand-ins in a token.
+pub const TOKEN_STAND_INS_MAX: usize = 5;
+/// The join window of the invitation that `fleet create` signs for its own agent.
+pub const CREATOR_LIFETIME: Duration = Duration::from_secs(3_650 * 86_400);
 /// Size above which a policy is left out of tokens and fetched from the fleet instead.
 pub const TOKEN_POLICY_BYTES_MAX: usize = 1_024;
 /// Default lifetime of a membership, which is renewed halfway through.

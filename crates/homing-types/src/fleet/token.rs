@@ -3,6 +3,7 @@
 //! A token is `homingfleet1` followed by a CBOR map in lowercase, unpadded base32. It is a secret.
 
 use std::fmt;
+use std::net::SocketAddr;
 use std::str::FromStr;
 
 use data_encoding::BASE32_NOPAD;
@@ -10,10 +11,13 @@ use minicbor::bytes::ByteVec;
 use minicbor::{Decode, Encode};
 
 use super::error::{FleetError, within};
-use super::limits::{TOKEN_CHARS_MAX, TOKEN_PEERS_MAX, TOKEN_POLICY_BYTES_MAX};
+use super::limits::{
+    TOKEN_CHARS_MAX, TOKEN_PEERS_MAX, TOKEN_POLICY_BYTES_MAX, TOKEN_STAND_INS_MAX,
+};
 use super::token_relays::SimilarRelay;
 use super::{Body, Invitation, Ledger, Notice};
 use crate::limits::RELAYS_MAX;
+use crate::record::{decode_direct, encode_direct};
 use crate::{IdentityKey, RelayRef, Ticket, cbor};
 
 /// An invitation with its secret key and the ways to reach the fleet.
@@ -25,6 +29,8 @@ pub struct Token {
     pub peers: Vec<Ticket>,
     /// Further members to join through, each as `HOST:PORT` or `NODE_ID@HOST:PORT`.
     pub hosts: Vec<String>,
+    /// The addresses of the relays' stand-ins, for a member that starts while the relays are away.
+    pub stand_ins: Vec<SocketAddr>,
     secret: IdentityKey,
     notice: Notice,
     ledger: Ledger,
@@ -47,7 +53,15 @@ struct Encoded {
     more_relays: Option<Vec<SimilarRelay>>,
     #[n(7)]
     hosts: Option<Vec<String>>,
+    #[n(8)]
+    stand_ins: Option<Sockets>,
 }
+
+#[derive(Encode, Decode)]
+#[cbor(transparent)]
+struct Sockets(
+    #[cbor(n(0), encode_with = "encode_direct", decode_with = "decode_direct")] Vec<SocketAddr>,
+);
 
 impl Token {
     /// The text that every token starts with.
@@ -103,6 +117,7 @@ impl Token {
             relays: Vec::new(),
             peers: Vec::new(),
             hosts: Vec::new(),
+            stand_ins: Vec::new(),
             secret,
             notice,
             ledger,
@@ -150,14 +165,24 @@ impl Token {
 
     fn decode(body: &str) -> Option<Self> {
         let bytes = BASE32_NOPAD.decode(body.to_ascii_uppercase().as_bytes()).ok()?;
-        let Encoded { secret, notices, mut relays, peers, confirmation, more_relays, hosts } =
-            cbor::decode(&bytes, TOKEN_CHARS_MAX).ok()?;
+        let Encoded {
+            secret,
+            notices,
+            mut relays,
+            peers,
+            confirmation,
+            more_relays,
+            hosts,
+            stand_ins,
+        } = cbor::decode(&bytes, TOKEN_CHARS_MAX).ok()?;
         let hosts = hosts.unwrap_or_default();
+        let stand_ins = stand_ins.map_or_default(|sockets| sockets.0);
         for similar in more_relays.iter().flatten().take(RELAYS_MAX) {
             relays.push(similar.expand(relays.first()?)?);
         }
         let well_formed = relays.len() <= RELAYS_MAX
             && peers.len() + hosts.len() <= TOKEN_PEERS_MAX
+            && stand_ins.len() <= TOKEN_STAND_INS_MAX
             && hosts.iter().all(|host| host.bytes().all(|byte| byte.is_ascii_graphic()))
             && relays.iter().all(RelayRef::is_well_formed)
             && peers.iter().all(|peer| peer.to_string().parse::<Ticket>().is_ok());
@@ -172,7 +197,7 @@ impl Token {
                 Self::for_invitation(&ledger, secret, notice).ok()?
             }
         };
-        well_formed.then_some(Self { relays, peers, hosts, ..token })
+        well_formed.then_some(Self { relays, peers, hosts, stand_ins, ..token })
     }
 }
 
@@ -182,6 +207,7 @@ impl fmt::Display for Token {
         let notices = self.ledger.notices().chain(is_unlisted.then_some(&self.notice));
         let room = TOKEN_PEERS_MAX.saturating_sub(self.peers.len());
         let hosts: Vec<_> = self.hosts.iter().take(room).cloned().collect();
+        let stand_ins: Vec<_> = self.stand_ins.iter().take(TOKEN_STAND_INS_MAX).copied().collect();
         let mut encoded = Encoded {
             secret: self.secret.to_secret_seed(),
             notices: notices.map(|notice| notice.bytes().to_vec().into()).collect(),
@@ -193,6 +219,7 @@ impl fmt::Display for Token {
                 .map(|_| self.notice.bytes().to_vec().into()),
             more_relays: None,
             hosts: (!hosts.is_empty()).then_some(hosts),
+            stand_ins: (!stand_ins.is_empty()).then_some(Sockets(stand_ins)),
         };
         encoded.pack_relays();
         f.write_str(&encoded.text())

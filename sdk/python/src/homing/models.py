@@ -3396,7 +3396,7 @@ class StandIn(Model):
     node_id: str
     """Its node ID."""
     direct: str | None = None
-    """In a fleet without a relay, the UDP address that new tokens have for it."""
+    """The UDP address that this agent's new tokens have for it."""
 
 
 @dataclasses.dataclass(frozen=True, kw_only=True)

@@ -127,13 +127,15 @@ impl Context<'_, Connections> {
         let port_prediction = candidates.port_prediction == Some(true);
         let Candidates { endpoint, direct, relays, network, .. } = candidates;
         self.note_endpoint(endpoint, peer);
-        self.remember_addresses(peer, Some(endpoint), &direct);
-        let is_same = |old: &&MainDoor| old.endpoint == endpoint && old.direct == direct;
+
+        let has_same_addresses = self.connections.addresses.has_announced(peer, &direct);
+        self.on_addresses_sent(peer, endpoint, &direct);
+
+        let is_same = |old: &&MainDoor| old.endpoint == endpoint && has_same_addresses;
         let old = self.connections.doors.get(&peer).filter(is_same);
         let since = old.map_or(self.now.mono, |old| old.since);
         let door = MainDoor {
             endpoint,
-            direct,
             relays,
             network,
             port_prediction,

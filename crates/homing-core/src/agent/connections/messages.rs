@@ -1,7 +1,6 @@
 //! Limits the rate of incoming messages, and handles those that concern the link itself.
 
 use std::collections::BTreeSet;
-use std::net::SocketAddr;
 
 use homing_types::limits::RECORDS_PER_MESSAGE_MAX;
 use homing_types::{NodeId, Record, RecordError, UnverifiedRecord};
@@ -13,9 +12,8 @@ use crate::agent::change::Change;
 use crate::agent::context::Context;
 use crate::agent::protocols::{self, fleets};
 use crate::io::{LinkId, Output};
-use crate::limits::{DIAL_BACK, GARBAGE_MAX, WATCHES_MAX};
-use crate::links::Link;
-use crate::message::{ByeReason, Message, Socket};
+use crate::limits::{GARBAGE_MAX, WATCHES_MAX};
+use crate::message::{ByeReason, Message};
 
 impl Context<'_, Connections> {
     /// Charges a message to its budget and notes that the link is alive. Returns whether to handle it.
@@ -78,27 +76,6 @@ impl Context<'_, Connections> {
         // Messages from a newer version may not decode, so authenticated links tolerate a few.
         if link.proven.is_none() || link.garbage > GARBAGE_MAX {
             self.close_for_violation(id, "unreadable messages");
-        }
-    }
-
-    /// Tries whether a peer can be dialled. Only the host that the link comes from is tried, so that
-    /// nobody can aim this agent at another.
-    pub(crate) fn on_dial_back(&mut self, id: LinkId, port: u16) {
-        let now = self.now.mono;
-        let Some(Link { dial_back, .. }) = self.link_mut(id) else { return };
-        let is_early = dial_back.served_at.is_some_and(|at| now.since(at) < DIAL_BACK.first);
-        if let Some(mut address) = dial_back.theirs
-            && !is_early
-        {
-            dial_back.served_at = Some(now);
-            address.set_port(port);
-            self.output(Output::DialBack { link: id, address });
-        }
-    }
-
-    pub(crate) fn on_dialled_back(&mut self, id: LinkId, address: SocketAddr) {
-        if self.connections.caller_on(id).is_some() {
-            self.send(id, Message::Reached(Socket(address)));
         }
     }
 

@@ -2,17 +2,23 @@
 //!
 //! `hello` authenticates a link, `messages` takes what arrives on it, `announcements` keeps the peer
 //! up to date, `usage` decides whether it is in use, `schedule` says when it needs attention, and
-//! `upkeep` probes it. `watches` follows the moves of peers. `candidates` introduces the main
-//! doors, `addresses` remembers where they were, and `lags` knows who is slow. This file has the
-//! state and closes links.
+//! `upkeep` probes it. `duplicates` keeps one of two links, and `moves` replaces one that has migrated.
+//!
+//! `watches` follows the records of peers, and `candidates` introduces the main doors. The
+//! `address_book` knows where they are, and `addresses` fills it. `dial_backs` tests a peer's address,
+//! and `lags` knows who is slow. This file has the state and closes links.
 
+mod address_book;
 mod addresses;
 mod announcements;
 mod candidates;
 mod clock_skew;
+mod dial_backs;
+mod duplicates;
 mod hello;
 mod lags;
 mod messages;
+mod moves;
 mod pace;
 mod schedule;
 mod upkeep;
@@ -21,7 +27,6 @@ mod versions;
 mod watches;
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::net::SocketAddr;
 
 use homing_types::{InstanceId, Mono, NodeId, Record, RelayRef, Wall};
 
@@ -34,8 +39,10 @@ use crate::deadlines::Deadlines;
 use crate::io::{DialTarget, Door, Event, LinkId, Output, Reach, TrustState, Write};
 use crate::limits::{LINK_STABLE, REPLACED_KEY_DRAIN};
 use crate::links::admission::Admission;
-use crate::links::{Link, Links, duplicates};
+use crate::links::rate::Bucket;
+use crate::links::{Link, Links};
 use crate::message::{ByeReason, Message, Network};
+use address_book::AddressBook;
 pub(crate) use candidates::own_candidates;
 use clock_skew::ClockSkews;
 pub(crate) use hello::own_hello;
@@ -47,7 +54,7 @@ pub(crate) struct Connections {
     pub links: Links,
     pub admission: Admission,
     pub doors: BTreeMap<NodeId, MainDoor>,
-    pub last_addresses: BTreeMap<NodeId, Vec<SocketAddr>>,
+    pub addresses: AddressBook,
     pub last_seen: BTreeMap<NodeId, Wall>,
     pub clock_skews: ClockSkews,
     pub other_versions: versions::OtherVersions,
@@ -58,21 +65,24 @@ pub(crate) struct Connections {
     pub relay_lagged_at: Option<Mono>,
     /// The run that this one has replaced, if it has shown since that it was still running.
     pub taken_over: Option<InstanceId>,
+    /// The duplicates that may still deliver messages, each with the link that has stayed.
+    closing: BTreeMap<LinkId, LinkId>,
     /// The peers that a change has named since the needs were last reviewed.
     changed: BTreeSet<NodeId>,
     /// The unrelated peers that have an ordinary link.
     strangers: BTreeSet<NodeId>,
     /// The links that their peers probe at the fast rate, and until when each counts.
     probers: Deadlines<LinkId>,
+    /// A relay's budget for trying addresses that it has not seen, created on first use.
+    unseen_dial_backs: Option<Bucket>,
     schedule: schedule::Schedule,
     watches: watches::Watches,
 }
 
-/// A trusted peer's main door as the peer reported it.
+/// A trusted peer's main door as the peer reported it. Its addresses are in the address book.
 #[derive(Clone, Debug)]
 pub(crate) struct MainDoor {
     pub endpoint: InstanceId,
-    pub direct: Vec<SocketAddr>,
     pub relays: Vec<RelayRef>,
     pub network: Network,
     pub port_prediction: bool,
@@ -84,21 +94,20 @@ pub(crate) struct MainDoor {
     pub stopped_at: Option<Mono>,
 }
 
-impl MainDoor {
-    pub(crate) fn target(&self) -> DialTarget {
-        let (relays, direct) = (self.relays.clone(), self.direct.clone());
-        DialTarget::Endpoint { endpoint: self.endpoint, from: Door::Main, relays, direct }
-    }
-}
-
 impl Connections {
     pub(super) fn new(Setup { stored, me, .. }: &mut Setup<'_>) -> Self {
         let of_peers = stored.last_addresses.extract_if(.., |(peer, _)| *peer != *me);
         Self {
-            last_addresses: of_peers.collect(),
+            addresses: AddressBook::restore(of_peers),
             last_seen: stored.last_seen.drain(..).collect(),
             ..Self::default()
         }
+    }
+
+    /// Returns how to dial a peer's main door.
+    pub(crate) fn target_of(&self, peer: NodeId, door: &MainDoor) -> DialTarget {
+        let (relays, direct) = (door.relays.clone(), self.addresses.of_run(peer));
+        DialTarget::Endpoint { endpoint: door.endpoint, from: Door::Main, relays, direct }
     }
 
     pub(crate) fn main_links(&self, peer: NodeId) -> impl Iterator<Item = &Link> {
@@ -109,7 +118,7 @@ impl Connections {
     /// Returns the link between the main doors, or the most recently active one if there are two.
     pub(crate) fn main_link(&self, peer: NodeId) -> Option<&Link> {
         self.main_links(peer).max_by_key(|l| {
-            (!l.liveness.is_suspected(), l.is_confirmed(), !l.is_crowded, l.liveness.heard)
+            (!l.liveness.is_suspected(), l.is_confirmed(), !l.needs_replacing(), l.liveness.heard)
         })
     }
 
@@ -252,6 +261,7 @@ impl Context<'_, Connections> {
     /// Forgets a link that has closed. `bye` is the reason that either side gave, if one did.
     pub(crate) fn remove(&mut self, id: LinkId, reason: String, bye: Option<ByeReason>) {
         self.own().probers.set(id, None);
+        self.own().closing.retain(|closed, kept| *closed != id && *kept != id);
         let (now, Connections { links, admission, .. }) = (self.now, self.own());
         let Some(link) = links.remove(id) else { return };
         if !links.reaches(link.remote) {
@@ -259,7 +269,12 @@ impl Context<'_, Connections> {
         }
         let Some(proven) = link.proven else {
             if let Some(dial) = link.dial {
-                self.emit(Change::DialFailed(dial));
+                let is_refusal = bye.is_some_and(|reason| reason != ByeReason::Stopping);
+                self.emit(if is_refusal {
+                    Change::DialRefused(dial)
+                } else {
+                    Change::DialCutShort(dial)
+                });
             }
             return;
         };
@@ -281,19 +296,6 @@ impl Context<'_, Connections> {
             }
         } else if was_last {
             self.own().last_seen.remove(&peer);
-        }
-    }
-
-    fn drop_duplicates(&mut self, peer: NodeId) {
-        let links: Vec<&Link> = self.connections.links.of(peer).collect();
-        if links.len() > 1 {
-            let main = self.connections.doors.get(&peer).map(|door| door.endpoint);
-            let redundant = duplicates::redundant(self.now.mono, &links, self.me, peer, main);
-            self.close_all(redundant, ByeReason::Duplicate);
-            let left: Vec<&Link> = self.connections.links.of(peer).collect();
-            if duplicates::is_undecided(&left, self.me, peer, main) {
-                self.doubt_links_of(peer);
-            }
         }
     }
 
@@ -343,7 +345,7 @@ impl Context<'_, Connections> {
         self.own().admission.forget(peer);
         if !self.is_related(peer) {
             if !fleets::is_fellow(self, peer) {
-                self.own().last_addresses.remove(&peer);
+                self.own().addresses.forget(peer);
             }
             self.own().last_seen.remove(&peer);
         }
@@ -371,7 +373,7 @@ impl Context<'_, Connections> {
         if was_stolen {
             self.output(Output::Sever { peer });
             // A dial of the thief's addresses would show him ours.
-            if self.own().last_addresses.remove(&peer).is_some() {
+            if self.own().addresses.forget(peer) {
                 self.persist(vec![Write::LastAddresses { peer, direct: Vec::new() }]);
             }
         }
@@ -384,6 +386,12 @@ impl Context<'_, Connections> {
     /// Updates a peer's location on its links, and forwards its new record to those who watch it.
     fn on_record(&mut self, record: &Record, from: Option<LinkId>) {
         let peer = record.node_id();
+
+        // A link to the former address may still look alive.
+        if self.on_addresses_published(record) {
+            self.doubt_links_of(peer);
+        }
+
         for id in self.connections.links.ids_of(peer) {
             let is_current =
                 |l: &&mut Link| l.proven.is_some_and(|p| p.instance == record.instance);

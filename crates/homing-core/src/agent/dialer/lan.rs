@@ -83,7 +83,7 @@ impl Context<'_, Dialer> {
     fn note_places(&mut self, change: &Change) {
         let is_elsewhere = |peer: &NodeId| locality::is_elsewhere(self, *peer);
         let is_found = match change {
-            Change::Started => self.connections.last_addresses.keys().any(is_elsewhere),
+            Change::Started => self.connections.addresses.peers().any(|peer| is_elsewhere(&peer)),
             Change::PeerChanged(peer) | Change::AddressesFound { peer, .. } => is_elsewhere(peer),
             Change::EndpointChanged { .. } => return self.extend_history(),
             _ => false,
@@ -197,7 +197,8 @@ impl Context<'_, Dialer> {
     }
 
     fn may_be_nearby(&self, peer: NodeId, record: Option<&Record>) -> bool {
-        let last = self.connections.last_addresses.get(&peer).filter(|it| !it.is_empty());
+        let known = self.connections.addresses.all(peer);
+        let last = Some(&known).filter(|it| !it.is_empty());
         let published = record.map(|record| &record.direct).filter(|it| !it.is_empty());
         let (addresses, is_here) = match (last, published) {
             (Some(last), _) => (last, locality::loopback_of(self, peer).is_some()),

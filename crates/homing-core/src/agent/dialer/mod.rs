@@ -270,17 +270,10 @@ impl Part for Context<'_, Dialer> {
                 self.dial(*goal, target.clone());
             }
             Change::DialSucceeded { dial, peer } => self.on_dial_succeeded(*dial, *peer),
-            Change::DialFailed(dial) => self.on_dial_failed(*dial),
+            Change::DialRefused(dial) => self.on_dial_failed(*dial),
+            Change::DialCutShort(dial) => self.on_dial_cut_short(*dial),
             Change::IntroductionEnded(dial) => self.on_introduction_ended(*dial),
-            Change::DialledSelf(dial) => {
-                // This host may only have got the former address of a known seed.
-                if let Some(&Goal::Seed(id)) = self.dialer.dials.get(dial)
-                    && self.dialer.seed(id).is_some_and(|seed| seed.peer.is_none())
-                {
-                    let me = self.me;
-                    self.own().set_seed_peer(id, me);
-                }
-            }
+            Change::DialledSelf(dial) => self.on_dialled_self(*dial),
             Change::LinkUp { peer, .. } => {
                 self.own().leads.remove(peer);
                 self.note_roles(*peer);
@@ -302,11 +295,7 @@ impl Part for Context<'_, Dialer> {
             | Change::TrustChanged { peer, to: TrustState::Mutual, .. } => self.skip_backoff(*peer),
             Change::PeerNeeded(peer) => {
                 self.inquire_for_call(*peer);
-                self.with_goal(Goal::Peer(*peer), |redial| {
-                    if !redial.has_fresh_dials(now) {
-                        redial.skip_backoff(now);
-                    }
-                });
+                self.retry_for_call(*peer);
             }
             // Whatever failed while we were cut off is worth another try now.
             Change::NetworkChanged | Change::EndpointChanged { came_online: true, .. } => {
@@ -508,6 +497,26 @@ impl Context<'_, Dialer> {
         }
     }
 
+    /// Skips the backoff of a peer that is called. If no link is left, the peers to join through are
+    /// tried too, because only they could say where it is.
+    fn retry_for_call(&mut self, peer: NodeId) {
+        let mut goals = vec![Goal::Peer(peer)];
+        let links = &self.connections.links;
+        if !links.peers().any(|other| links.carries(other)) {
+            let is_hint = |seed: &&Seed| matches!(seed.target, SeedTarget::Hint(_));
+            goals.extend(self.dialer.seeds.iter().filter(is_hint).map(|seed| Goal::Seed(seed.id)));
+        }
+
+        let now = self.now.mono;
+        for goal in goals {
+            self.with_goal(goal, |redial| {
+                if !redial.has_fresh_dials(now) {
+                    redial.skip_backoff(now);
+                }
+            });
+        }
+    }
+
     fn skip_backoff(&mut self, peer: NodeId) {
         let now = self.now.mono;
         self.with_goal(Goal::Peer(peer), |redial| redial.skip_backoff(now));
@@ -524,7 +533,20 @@ impl Context<'_, Dialer> {
     pub(crate) fn on_dial_error(&mut self, dial: DialId, error: &DialError) {
         debug!(attempt = dial.0, ?error, "dial failed");
         self.counters().dials_failed += 1;
+        if *error == DialError::Myself {
+            self.on_dialled_self(dial);
+        }
         self.on_dial_failed(dial);
+    }
+
+    fn on_dialled_self(&mut self, dial: DialId) {
+        // This host may only have got the former address of a known seed.
+        if let Some(&Goal::Seed(id)) = self.dialer.dials.get(&dial)
+            && self.dialer.seed(id).is_some_and(|seed| seed.peer.is_none())
+        {
+            let me = self.me;
+            self.own().set_seed_peer(id, me);
+        }
     }
 
     /// Notes that the peer of a dial runs, but has no room for the link yet.
@@ -545,6 +567,15 @@ impl Context<'_, Dialer> {
                 self.with_backoff(goal, |redial, wait| redial.on_failed(now, dial, wait));
             }
             _ => {}
+        }
+    }
+
+    /// A host that stops during the dial has refused nobody, so calls go on waiting for its relay's word.
+    fn on_dial_cut_short(&mut self, dial: DialId) {
+        let goal = self.dialer.dials.get(&dial).copied();
+        self.on_dial_failed(dial);
+        if let Some(goal @ Goal::Peer(_)) = goal {
+            self.with_goal(goal, |redial| redial.refused_at = None);
         }
     }
 

@@ -15,19 +15,19 @@ pub(in crate::agent) fn is_reached(state: &State, goal: Goal) -> bool {
     match goal {
         Goal::Peer(peer) => connections.links.carries(peer),
         Goal::Main(peer) => connections.main_links(peer).any(|link| {
-            // A crowded link is replaced by the side that dialled it.
-            let is_ours_to_replace = link.is_crowded && link.dial.is_some();
+            let is_ours_to_replace = link.needs_replacing() && link.dial.is_some();
             !link.liveness.is_suspected() && !is_ours_to_replace
         }),
         Goal::Dht(_) | Goal::Inquiry => true,
         Goal::Seed(id) => state.dialer.seed(id).is_some_and(|seed| {
-            let is_linked = |peer| connections.links.carries(peer) && !is_astray(state, seed, peer);
-            seed.peer.is_some_and(|peer| peer == state.me || is_linked(peer))
+            let is_there = |peer| peer == state.me || connections.links.carries(peer);
+            seed.peer.is_some_and(|peer| is_there(peer) && !is_astray(state, seed, peer))
         }),
     }
 }
 
-/// Returns whether a host name has led to an outsider, while a fleet of this agent is out of reach.
+/// Returns whether a host name has led to an outsider or to this agent, while one of its fleets is out
+/// of reach.
 ///
 /// Clouds reuse addresses, so a token's name can point at somebody else's agent until its owner
 /// corrects it. Such a seed is dialled again, and each dial looks up the name.

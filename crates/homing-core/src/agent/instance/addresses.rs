@@ -1,7 +1,11 @@
 //! Asks peers to dial this agent back, and adds what they find to its addresses.
+//!
+//! A member with a relay knows its addresses already. It asks the relay, in order to learn whether it
+//! could stand in for that.
 
-use std::net::SocketAddr;
+use std::net::{IpAddr, SocketAddr};
 
+use homing_types::ip::is_public;
 use homing_types::{Mono, NodeId};
 
 use super::Instance;
@@ -9,9 +13,9 @@ use crate::agent::change::Change;
 use crate::agent::context::{Context, Outcome};
 use crate::agent::state::State;
 use crate::io::{Answer, EndpointFacts, LinkId};
-use crate::limits::DIAL_BACK;
+use crate::limits::{DIAL_BACK, DIAL_BACK_BY_RELAY};
 use crate::links::Link;
-use crate::message::Message;
+use crate::message::{Message, Socket};
 use crate::reachability::{Arrival, Range, Reachability, has_moved};
 
 /// The peers that are asked at one time: as many as it takes to believe strangers.
@@ -28,6 +32,18 @@ pub(crate) struct Addresses {
     not_before: Mono,
     /// How often peers have been asked since one last got through.
     unanswered: u32,
+    /// The public IP address at which a peer has last seen this agent.
+    seen_at: Option<IpAddr>,
+    relay_test: Option<RelayTest>,
+}
+
+/// The latest question to a relay.
+#[derive(Clone, Copy)]
+struct RelayTest {
+    address: SocketAddr,
+    /// How often the relay has been asked about that IP address before.
+    repeats: u32,
+    asked_at: Mono,
 }
 
 impl Addresses {
@@ -48,6 +64,11 @@ pub(crate) fn range(state: &State) -> Option<Range> {
     (depends_on_peers(state) && (*is_testable || range > Range::Nowhere)).then_some(range)
 }
 
+/// Returns whether strangers on other networks can dial this agent.
+pub(crate) fn is_open(state: &State) -> bool {
+    state.instance.addresses.known.range() == Range::OtherNetworks
+}
+
 /// A relay tells its clients their addresses, and brings them the callers who cannot dial those.
 fn depends_on_peers(state: &State) -> bool {
     !state.has_relay() && !state.instance.is_relayed()
@@ -55,7 +76,12 @@ fn depends_on_peers(state: &State) -> bool {
 
 fn question_for(state: &State, link: &Link) -> Option<Message> {
     let target = state.instance.addresses.known.to_try(link.peer()?, link.dial_back.ours?)?;
-    Some(Message::DialBack(target.port()))
+
+    // Two peers that see this agent at different addresses would otherwise take turns for ever.
+    if link.has_moved || link.dial_back.reached_at == Some(target) {
+        return None;
+    }
+    Some(Message::DialBack(Socket(target), state.settings.main))
 }
 
 impl Context<'_, Instance> {
@@ -84,14 +110,31 @@ impl Context<'_, Instance> {
         let Some(link) = self.connections.links.link(id) else { return };
         let can_test = link.dial_back.ours.is_some();
         let has_question = depends_on_peers(self) && question_for(self, link).is_some();
+        let seen_at = link.dial_back.ours.map(|it| it.ip()).filter(|ip| is_public(*ip));
+
         let addresses = &mut self.own().addresses;
         addresses.is_testable = can_test || addresses.unanswered > 0;
         addresses.has_questions |= has_question;
+
+        // That nobody got through at another address says nothing about this one.
+        if let Some(ip) = seen_at
+            && addresses.seen_at.replace(ip).is_some_and(|former| former != ip)
+        {
+            addresses.unanswered = 0;
+            addresses.not_before = Mono::default();
+        }
     }
 
     pub(crate) fn on_reached(&mut self, id: LinkId, peer: NodeId, at: SocketAddr) {
-        let from = self.connections.links.link(id).and_then(|link| link.dial_back.theirs);
-        let Some(from) = from.filter(|_| depends_on_peers(self)) else { return };
+        let from = if depends_on_peers(self) {
+            self.connections.links.link(id).and_then(|link| link.dial_back.theirs)
+        } else {
+            // The link does not show where a relay's node is, and its word needs no second one.
+            let asked = self.instance.addresses.relay_test.map(|test| test.address);
+            asked.filter(|asked| *asked == at && self.dialer.is_connected_relay(peer))
+        };
+        let Some(from) = from else { return };
+
         let addresses = &mut self.own().addresses;
         addresses.known.note(Arrival { peer, from: from.ip(), at });
         addresses.unanswered = 0;
@@ -110,6 +153,35 @@ impl Context<'_, Instance> {
         if self.instance.addresses.deadline().is_some_and(|at| at <= self.now.mono) {
             self.ask_for_dial_back();
         }
+        self.ask_relay();
+    }
+
+    /// Has a relay try a member's public address. No timer runs for a repeat, which is not urgent.
+    fn ask_relay(&mut self) {
+        let may_stand_in = self.fleets.has_joined()
+            && !self.settings.public
+            && !self.fleets.machine.is_ephemeral(self.me);
+        if !may_stand_in || depends_on_peers(self) {
+            return;
+        }
+        let Some(address) = self.instance.addresses.known.to_try_by_relay() else { return };
+
+        // The ports that a NAT assigns can change all day.
+        let now = self.now.mono;
+        let earlier =
+            self.instance.addresses.relay_test.filter(|it| it.address.ip() == address.ip());
+        if earlier.is_some_and(|it| now.since(it.asked_at) < DIAL_BACK_BY_RELAY.nth(it.repeats)) {
+            return;
+        }
+
+        let relays = self.dialer.seed_peers().filter(|peer| self.dialer.is_connected_relay(*peer));
+        let links = relays.filter_map(|relay| self.connections.usable_link(relay));
+        let Some(link) = links.filter(|link| link.is_confirmed()).map(|link| link.id).next() else {
+            return;
+        };
+        let repeats = earlier.map_or(0, |it| it.repeats + 1);
+        self.own().addresses.relay_test = Some(RelayTest { address, repeats, asked_at: now });
+        self.send(link, Message::DialBack(Socket(address), self.settings.main));
     }
 
     fn ask_for_dial_back(&mut self) {

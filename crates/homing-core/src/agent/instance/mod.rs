@@ -18,7 +18,7 @@ use crate::io::{Answer, EndpointFacts, Event, Failure, Write};
 use crate::links::hello;
 use crate::records::own::{OwnRecord, OwnRecordOutcome, PendingRecord, inherited_floors};
 use addresses::Addresses;
-pub(crate) use addresses::range;
+pub(crate) use addresses::{is_open, range};
 use standby::Standby;
 
 /// This run's record and reachability.

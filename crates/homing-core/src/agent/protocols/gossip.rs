@@ -214,9 +214,14 @@ impl Context<'_, GossipState> {
     }
 
     pub(crate) fn offer_batch(&mut self, mut records: Vec<Record>) -> Outcome {
-        records.retain(|r| {
-            r.check_lifetime(self.now).is_ok() && record_of(self, &r.node_id()) != Some(r)
-        });
+        records.retain(|record| record.check_lifetime(self.now).is_ok());
+
+        // Gossip keeps its table through a restart, but the DHT does not.
+        let is_gossiped = |record: &mut Record| record_of(self, &record.node_id()) == Some(record);
+        for record in records.extract_if(.., is_gossiped).collect::<Vec<_>>() {
+            self.emit(Change::RecordRegistered(Box::new(record)));
+        }
+
         let changed = !records.is_empty();
         self.spread(records);
         Ok(Answer::Done { changed })
@@ -230,9 +235,7 @@ impl Context<'_, GossipState> {
             if record.node_id() != self.me && is_kept {
                 self.emit(Change::record_found(record.clone()));
             }
-            for put in dht::puts(&record, false) {
-                self.emit(Change::run_in_dht(Purpose::Nothing, put));
-            }
+            self.emit(Change::RecordRegistered(Box::new(record.clone())));
             self.feed(GossipInput::Publish(record));
         }
         self.pump();

@@ -103,10 +103,11 @@ fn pair(state: &State, peer: NodeId) -> Option<Pair> {
     let facts = state.instance.facts.as_ref().filter(|_| is_enabled)?;
     let door = state.connections.doors.get(&peer).filter(|door| door.port_prediction)?;
     let link = state.connections.main_link(peer).filter(|l| l.relayed && l.is_confirmed())?;
-    let named = door.direct.iter().filter_map(|addr| match addr.ip() {
-        IpAddr::V4(ip) => Some(ip),
-        IpAddr::V6(_) => None,
-    });
+    let named =
+        state.connections.addresses.of_run(peer).into_iter().filter_map(|addr| match addr.ip() {
+            IpAddr::V4(ip) => Some(ip),
+            IpAddr::V6(_) => None,
+        });
     let pair = Pair {
         role: role(facts.network, door.network, state.me < peer)?,
         since: link.proven?.at,

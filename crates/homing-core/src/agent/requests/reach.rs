@@ -110,7 +110,8 @@ impl Context<'_, Requests> {
             Err(failure) => return self.reply(request, Err(failure)),
         };
         if let Some((link, door)) = ready {
-            let connected = Answer::Connected { peer, link: Some(link.id), target: door.target() };
+            let target = self.connections.target_of(peer, door);
+            let connected = Answer::Connected { peer, link: Some(link.id), target };
             match self.gate(peer, None, &evidence) {
                 Gate::Open => self.reply(request, Ok(connected)),
                 Gate::Wait if is_over => self.time_out(request, "attestation evidence"),

@@ -6,6 +6,7 @@ use super::world::*;
 use crate::io::*;
 use crate::message::{ByeReason, Message};
 use homing_dht::{Body, Message as DhtMessage, wire};
+use homing_types::{AgentRecord, Seq};
 
 fn dht(n: u8, run: u64) -> Settings {
     Settings { dht: Some(DhtSettings::default()), ..settings(n, run) }
@@ -67,6 +68,55 @@ fn an_agent_unknown_to_neighbours_is_found_by_id_address_and_name() {
     // The local layer has it now.
     let again = resolved(&mut world, 10, PeerRef::NodeId(id(11)));
     assert_eq!(again.layer, Layer::Local);
+}
+
+#[test]
+fn a_claimant_that_a_neighbour_has_looked_up_does_not_hide_another() {
+    let mut world = World::new();
+    world.start(1, Settings { public: true, ..dht(1, 1) });
+    for n in 2..6 {
+        world.start(n, Settings { peers: vec![hint(n - 1)], ..dht(n, 1) });
+        world.run_for(millis(200));
+    }
+    let asks = DhtSettings { role: DhtRole::Client, ..DhtSettings::default() };
+    for n in [11, 12] {
+        let (name, peers) = ("twin".parse().ok(), vec![hint(5)]);
+        world.start(n, Settings { name, dht: Some(asks), peers, ..settings(n, 1) });
+    }
+    client(&mut world, 10, 1);
+    world.run_for(secs(10));
+    world.kill(11);
+
+    resolved(&mut world, 1, PeerRef::NodeId(id(11)));
+    let found = world.command(10, resolve(name("twin")));
+    assert_matches!(found, Err(Failure::Ambiguous { claimants, .. }) if claimants.len() == 2);
+}
+
+#[test]
+fn a_restarted_registry_stores_its_records_again() {
+    let registry =
+        |run| Settings { public: true, gossip: Some(GossipSettings::default()), ..dht(1, run) };
+    let mut world = World::new();
+    let wall = world.clock(1).wall;
+    let record = |n| {
+        let content = AgentRecord::new(key(n).public(), instance(n, 1, 1), Seq(wall.0), wall);
+        content.sign(&key(n)).expect("a small record")
+    };
+    let records: Vec<_> = (100..140).map(record).collect();
+    for run in [1, 2] {
+        world.kill(1);
+        world.start(1, registry(run));
+        world.command(1, Command::OfferBatch(records.clone())).unwrap();
+        world.run_for(secs(2));
+    }
+
+    client(&mut world, 10, 1);
+    world.run_for(secs(2));
+    for n in [100, 139] {
+        let key = DhtKey::NodeId(id(n));
+        let found = world.command(10, Command::DhtLookup { key, timeout: secs(5) });
+        assert_matches!(found, Ok(Answer::DhtLookup(lookup)) if !lookup.values.is_empty());
+    }
 }
 
 #[test]

@@ -26,6 +26,51 @@ fn crossing_dials_end_in_one_link_on_both_sides() {
 }
 
 #[test]
+fn a_link_whose_dialler_has_moved_is_replaced_without_a_gap() {
+    let mut world = World::fleet(&[1, 2]);
+    world.shake_hands(1, 2);
+    world.run_for(secs(3));
+    let link_of = |world: &World, n, peer| world.view(n, peer).unwrap().links[0].link;
+    let dialled =
+        |n, peer| world.agent(n).state.connections.links.of(id(peer)).any(|it| it.dial.is_some());
+    let (host, mover) = if dialled(1, 2) { (2, 1) } else { (1, 2) };
+    let old = link_of(&world, host, mover);
+
+    world.log.clear();
+    world.input(host, Input::LinkMoved { link: old });
+    world.run_for(secs(2));
+    assert_eq!((world.links(1, 2), world.links(2, 1)), (1, 1));
+    assert_ne!(link_of(&world, host, mover), old);
+    assert!(!world.events(host).iter().any(|it| matches!(it, Event::PeerDisconnected { .. })));
+}
+
+#[test]
+fn a_message_that_crosses_the_close_of_a_duplicate_is_answered() {
+    let mut world = World::new();
+    let hint = |n| PeerHint::At { peer: Some(PeerRef::NodeId(id(n))), direct: vec![addr(n)] };
+    world.start_offline(1, Settings { peers: vec![hint(2)], ..settings(1, 1) });
+    world.start_offline(2, Settings { peers: vec![hint(1)], ..settings(2, 1) });
+    world.go_online(1);
+    world.go_online(2);
+    let closed_by_one = |world: &World| {
+        world.log.iter().find_map(|(n, output)| match output {
+            Output::Close { link, reason: ByeReason::Duplicate } if *n == 1 => Some(*link),
+            _ => None,
+        })
+    };
+    for _ in 0..1_000 {
+        if closed_by_one(&world).is_none() {
+            world.run_for(millis(1));
+        }
+    }
+
+    let closed = closed_by_one(&world).expect("the dials have crossed");
+    world.inject(1, closed, Message::Echo(7));
+    let kept = world.view(1, 2).unwrap().links[0].link;
+    assert!(world.heard(1, kept).iter().any(|it| matches!(it, Message::EchoReply(_))));
+}
+
+#[test]
 fn friends_behind_relays_end_up_with_one_link_between_their_main_doors() {
     let mut world = World::fleet(&[1, 2]);
     world.shake_hands(1, 2);

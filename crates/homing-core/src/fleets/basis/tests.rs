@@ -1,6 +1,7 @@
 //! What an agent is a member under, for each token, stored state and word from the relay.
 
-use homing_types::fleet::{Body, FleetId, Terms};
+use homing_types::fleet::limits::CREATOR_LIFETIME;
+use homing_types::fleet::{ADMIN_TAG, Body, FleetId, Terms};
 use homing_types::{IdentityKey, PublicKey};
 
 use super::*;
@@ -154,4 +155,18 @@ fn a_retag_replaces_the_tags_of_any_token_for_as_long_as_it_stands() {
     }
     case.apply("revoke old");
     assert!(replacement(&case.ledger, &new, pending).is_none());
+}
+
+#[test]
+fn only_the_fleets_first_invitation_is_its_creators_and_outranks_later_tokens() {
+    let mut ledger = Ledger::new(FleetId(key(1).public()), "research".parse().unwrap());
+    let [first, second, usual] = [(10, true), (11, true), (12, false)].map(|(n, is_for_admin)| {
+        let issued = day(n.into());
+        let mut invitation = Invitation::new(key(n).public(), issued.after(CREATOR_LIFETIME));
+        invitation.tags = Vec::from_iter(is_for_admin.then(|| ADMIN_TAG.parse().unwrap()));
+        ledger.sign(issued, &key(1), Body::Invitation(invitation)).unwrap();
+        Token::new(&ledger, key(n)).unwrap()
+    });
+    let rank_of = |token: &Token| rank(&ledger, token.notice());
+    assert!(rank_of(&first) > rank_of(&usual) && rank_of(&usual) > rank_of(&second));
 }

@@ -1,7 +1,7 @@
 //! Chooses the stand-ins among the members that may be one.
 //!
-//! A relay cannot test who reaches whom, because it is often outside the members' networks. So each
-//! network gets places in proportion to its members, who can at least reach each other. Within a
+//! Each network gets places in proportion to the members that its stand-ins could serve. Those behind
+//! one NAT can reach each other, and a member whose port is open can be reached by all. Within a
 //! network, those go first that have been at their addresses longest, as they are the likeliest to
 //! stay. The choice depends on nothing else, so all the relays of a fleet make the same one.
 
@@ -18,7 +18,9 @@ use crate::fleets::wire::Addresses;
 /// A group of members that can probably reach each other.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) enum Network {
-    /// They have only public addresses.
+    /// Strangers have got through to them, so all members can.
+    Open,
+    /// They have only public addresses, behind firewalls or not yet tested.
     Internet,
     /// They share this NAT's address.
     Behind(IpAddr),
@@ -27,6 +29,12 @@ pub(super) enum Network {
 }
 
 impl Network {
+    /// Returns the network from which a member is reached.
+    pub(super) fn reaching(addresses: &Addresses) -> Self {
+        if addresses.is_open == Some(true) { Self::Open } else { Self::of(&addresses.direct) }
+    }
+
+    /// Returns the network that a host with these addresses is on.
     pub(super) fn of(direct: &[SocketAddr]) -> Self {
         let hosts = || direct.iter().map(SocketAddr::ip);
         match hosts().filter(|ip| is_public(*ip)).min() {
@@ -46,8 +54,8 @@ pub(super) struct Candidate {
 }
 
 impl Candidate {
-    pub(super) fn new(node: NodeId, Addresses { direct, since }: &Addresses) -> Self {
-        Self { since: *since, node, network: Network::of(direct) }
+    pub(super) fn new(node: NodeId, addresses: &Addresses) -> Self {
+        Self { since: addresses.since, node, network: Network::reaching(addresses) }
     }
 }
 
@@ -79,17 +87,20 @@ pub(super) fn rank(mut candidates: Vec<Candidate>) -> impl Iterator<Item = NodeI
     for candidate in &candidates {
         *sizes.entry(candidate.network).or_default() += 1;
     }
+    sizes.insert(Network::Open, candidates.len());
+
     // The n-th of a network would serve an n-th of its members.
     let mut ranks = BTreeMap::<Network, usize>::new();
     candidates.sort_unstable();
     let shares = candidates.into_iter().map(|candidate| {
         let rank = ranks.entry(candidate.network).or_default();
         *rank += 1;
-        (Reverse(sizes[&candidate.network] / *rank), candidate)
+        let is_closed = candidate.network != Network::Open;
+        (Reverse(sizes[&candidate.network] / *rank), is_closed, candidate)
     });
     let mut ranked: Vec<_> = shares.collect();
     ranked.sort_unstable();
-    ranked.into_iter().map(|(_, it)| it.node)
+    ranked.into_iter().map(|(.., it)| it.node)
 }
 
 #[cfg(test)]
@@ -105,7 +116,20 @@ mod tests {
     /// Returns a member behind the NAT of a site, which has been there since `n`.
     fn at(site: u8, n: u8) -> Candidate {
         let direct = vec![([10, 0, 0, n], 1).into(), ([203, 0, 113, site], 1).into()];
-        Candidate::new(node(n), &Addresses { direct, since: Wall(n.into()) })
+        Candidate::new(node(n), &Addresses { direct, since: Wall(n.into()), is_open: None })
+    }
+
+    #[test]
+    fn members_with_an_open_port_go_before_older_ones_behind_nats() {
+        let open = |n| Candidate { network: Network::Open, ..at(n, n) };
+        let homes = || (1..6).map(|n| at(n, n));
+        let chosen = |all: Vec<Candidate>| choose(all, [].into_iter());
+        assert_eq!(chosen(homes().chain((6..12).map(open)).collect()), [6, 7, 8, 9, 10].map(node));
+        assert_eq!(chosen(homes().chain([open(6)]).collect()), [1, 2, 3, 4, 6].map(node));
+
+        // A site goes on working when its uplink fails.
+        let site = (1..41).map(|n| at(1, n));
+        assert_eq!(chosen(site.chain((41..46).map(open)).collect()), [1, 2, 41, 42, 43].map(node));
     }
 
     #[test]

@@ -4,8 +4,10 @@
 
 use super::Ledger;
 use crate::fleet::invitation::Reissue;
+use crate::fleet::limits::CREATOR_LIFETIME;
 use crate::fleet::snapshot::{Mark, Subject};
-use crate::fleet::{Body, FleetError, Invitation, Membership, Notice};
+use crate::fleet::{ADMIN_TAG, Body, FleetError, Invitation, Membership, Notice};
+use crate::limits::CLOCK_SKEW_MAX;
 use crate::{IdentityKey, Name, NodeId, Wall};
 
 /// A member's new name or tags. Neither notice has been added to the ledger.
@@ -79,6 +81,23 @@ impl Ledger {
                 || self.marked(Subject::new(&member.node_id().0, Mark::Reassigned))
                     == Some(notice.issued())
         })
+    }
+
+    /// Returns whether a notice is the invitation that `fleet create` signed for its own agent, or a
+    /// confirmation of that. It is the fleet's first, gives only the tag `admin`, and lasts ten years.
+    #[must_use]
+    pub fn is_creators(&self, notice: &Notice) -> bool {
+        let Some(original) = notice.invitation().and_then(|it| self.invitation(&it.key)) else {
+            return false;
+        };
+
+        // Its end is set a moment before it is signed.
+        let has_its_terms = |invitation: &Invitation| {
+            matches!(&invitation.tags[..], [tag] if tag.as_str() == ADMIN_TAG)
+                && invitation.expires.since(original.issued()) + CLOCK_SKEW_MAX >= CREATOR_LIFETIME
+        };
+        original.invitation().is_some_and(has_its_terms)
+            && self.invitations.values().all(|other| other.issued() >= original.issued())
     }
 
     /// Returns whether an assignment should move to the invitation of `proof`, which its member has

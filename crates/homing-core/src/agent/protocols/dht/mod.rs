@@ -11,6 +11,7 @@ mod bootstrap;
 mod connections;
 mod convergence;
 mod delegated;
+mod registered;
 mod role;
 mod views;
 
@@ -26,6 +27,7 @@ use self::connections::{BriefLink, DialQueue};
 use self::convergence::ConvergenceMeter;
 use self::delegated::DelegatedRecords;
 pub(crate) use self::delegated::{delegate_links, takes_delegated_lookup};
+use self::registered::RegisteredRecords;
 pub(crate) use self::views::{describe_lookup, view};
 use super::{Budget, Protocol};
 use crate::agent::change::Change;
@@ -51,6 +53,8 @@ pub(crate) enum Purpose {
     Join,
     /// Stores this agent's record.
     Put,
+    /// Stores a record that this node's registry has accepted.
+    PutRegistered,
     /// Stores a reference.
     PutReference(Slot),
     /// Looks up the latest version of a reference.
@@ -86,6 +90,7 @@ pub(crate) struct DhtNode {
     bootstrap: Bootstrap,
     convergence: ConvergenceMeter,
     delegated: DelegatedRecords,
+    registered: RegisteredRecords,
     inbox: VecDeque<DhtInput<Reach, Item>>,
     purposes: BTreeMap<CommandId, Purpose>,
     next_command: u64,
@@ -110,6 +115,7 @@ impl DhtState {
             bootstrap: Bootstrap::new(take(&mut stored.dht_contacts)),
             convergence: ConvergenceMeter::default(),
             delegated: DelegatedRecords::default(),
+            registered: RegisteredRecords::default(),
             inbox: VecDeque::new(),
             purposes: BTreeMap::new(),
             next_command: 0,
@@ -227,6 +233,9 @@ impl Part for Context<'_, DhtState> {
             Change::RunInDht(purpose, command) => {
                 self.with_node(|node| node.start(purpose.clone(), DhtCommand::clone(command)));
             }
+            Change::RecordRegistered(record) => {
+                self.with_node(|node| node.registered.push(Record::clone(record)));
+            }
             // The siblings are told before the links close.
             Change::StopRequested => {
                 self.with_node(|node| node.start(Purpose::Nothing, DhtCommand::Leave))
@@ -312,7 +321,7 @@ impl Context<'_, DhtState> {
                 node.machine.handle(now, input);
             } else if let Some(dials) = self.dial_next(new_dials) {
                 new_dials += dials;
-            } else {
+            } else if !self.put_registered_record() {
                 return self.with_node(|node| node.convergence.observe(now.mono, &node.machine));
             }
         }
@@ -352,6 +361,7 @@ impl Context<'_, DhtState> {
                     node.put_soon(now);
                 }
             }),
+            Purpose::PutRegistered => self.with_node(|node| node.registered.on_stored()),
             // The neighbour is answered from the directory.
             Purpose::Delegated { .. } => {
                 for record in records_in(&outcome) {

@@ -135,7 +135,7 @@ fn is_located(state: &State, reference: &PeerRef) -> bool {
 fn can_be_dialled(state: &State, reference: &PeerRef) -> bool {
     naming::resolve(state, state.now, reference, 0).is_ok_and(|found| {
         (found.settled && has_route(state, found.peer))
-            || state.connections.last_addresses.contains_key(&found.peer)
+            || state.connections.addresses.knows(found.peer)
     })
 }
 

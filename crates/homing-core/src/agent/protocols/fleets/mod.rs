@@ -437,8 +437,7 @@ impl Context<'_, FleetState> {
                     self.emit(Change::RecordFound { record, from: None })
                 }
                 FleetsOutput::Addresses(peer, direct) => {
-                    let known = self.connections.last_addresses.get(&peer);
-                    if known.is_none_or(|known| !known.starts_with(&direct)) {
+                    if self.connections.addresses.is_news(peer, &direct) {
                         self.emit(Change::AddressesFound { peer, direct });
                     }
                 }

@@ -259,7 +259,7 @@ fn describe(
     let record = state.newest_record(peer);
     let can_be_found = has_relay
         || state.connections.links.is_connected(peer)
-        || state.connections.last_addresses.contains_key(&peer)
+        || state.connections.addresses.knows(peer)
         || state.fleets.machine.addresses_of(membership.fleet(), peer).is_some()
         || state.fleets.machine.stand_ins(now, membership.fleet()).next().is_some()
         || record.is_some_and(|record| record.check_lifetime(now).is_ok());

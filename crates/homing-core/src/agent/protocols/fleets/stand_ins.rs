@@ -7,14 +7,17 @@
 //! | has a call that the relay leaves waiting | after a second |
 //! | has started, woken or moved, or has a notice to pass on | at once |
 //! | works with other members, who could be removed | once a restart of the relay would be over: 4 s in a small fleet |
+//! | is called by a member, although it has reached no stand-in | at once |
 //! | is idle | after a minute or two |
 //!
-//! It tries them in *rounds*, because behind NATs it may reach none. A stand-in links to all others.
+//! It tries them in *rounds*, because behind NATs it may reach none. A stand-in links to all others. A
+//! member on a new host knows none yet, and tries the addresses in its token.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::SocketAddr;
 
 use homing_types::fleet::FleetId;
+use homing_types::ip::is_public;
 use homing_types::limits::DIRECT_ADDRESSES_MAX;
 use homing_types::{Mono, NodeId, Wall};
 
@@ -22,15 +25,15 @@ use super::FleetState;
 use crate::agent::change::Change;
 use crate::agent::context::Context;
 use crate::agent::locality::own_addresses;
-use crate::agent::overload;
 use crate::agent::state::State;
+use crate::agent::{instance, overload};
 use crate::deadlines::Deadlines;
 use crate::fleets::limits::{
     CATCH_UP_SOURCES, STAND_IN_AFTER, STAND_IN_HEAD_START, STAND_IN_IDLE, STAND_IN_ROUND,
 };
 use crate::fleets::wire::Addresses;
 use crate::fleets::{Need, choose_for_token, return_spread};
-use crate::io::Output;
+use crate::io::{DialTarget, Output};
 use crate::limits::DIAL_STALE;
 use crate::links::redial::Goal;
 use crate::message::LookupKey;
@@ -64,6 +67,8 @@ struct Rounds {
     is_urgent: bool,
     /// The rounds in a row that have failed.
     failed: u32,
+    /// Whether the latest of those had no link at all, so that this host's network may be to blame.
+    was_cut_off: bool,
 }
 
 impl StandIns {
@@ -137,13 +142,36 @@ pub(crate) fn is_only_stand_in(state: &State, peer: NodeId) -> bool {
         && !state.mail.wants_link(peer)
 }
 
-/// Lists the stand-ins for the tokens of a fleet without a relay, each with its best address. They
-/// are linked to this agent, have been dialled back, and are meant to stay.
+/// Lists the stand-ins that this agent's tokens lead to, each with its best address.
 pub(crate) fn token_stand_ins(state: &State, id: FleetId) -> Vec<(NodeId, SocketAddr)> {
-    let machine = &state.fleets.machine;
-    if state.has_relay() || state.has_carrier() || !machine.administers(id) {
-        return Vec::new();
+    if !state.fleets.machine.administers(id) {
+        Vec::new()
+    } else if state.has_relay() || state.has_carrier() {
+        named_by_relay(state, id)
+    } else {
+        chosen_among_links(state, id)
     }
+}
+
+fn named_by_relay(state: &State, id: FleetId) -> Vec<(NodeId, SocketAddr)> {
+    let machine = &state.fleets.machine;
+    let best_address = |node: NodeId| {
+        let (direct, is_open) = if node == state.me {
+            (own_addresses(state), instance::is_open(state))
+        } else {
+            (&machine.addresses_of(id, node)?.direct[..], machine.is_open(id, node))
+        };
+
+        // Behind a NAT, a stand-in serves only its own network.
+        let best = direct.iter().find(|it| is_public(it.ip()) == is_open);
+        best.or(direct.first()).copied()
+    };
+    machine.stand_ins(state.now, id).filter_map(|it| Some((it, best_address(it)?))).collect()
+}
+
+/// Chooses among the members that are linked to this agent, have been dialled back, and are meant to stay.
+fn chosen_among_links(state: &State, id: FleetId) -> Vec<(NodeId, SocketAddr)> {
+    let machine = &state.fleets.machine;
     let addresses_of = |peer| state.directory.known.valid(state.now, peer).map(|it| &it.direct);
     let candidates = state.connections.links.peers().filter_map(|peer| {
         let link = state.connections.usable_link(peer)?;
@@ -154,7 +182,8 @@ pub(crate) fn token_stand_ins(state: &State, id: FleetId) -> Vec<(NodeId, Socket
         let direct = addresses_of(peer).filter(|direct| is_fit && !direct.is_empty())?.clone();
         let linked_for = state.now.mono.since(link.up_at).as_millis() as u64;
         let since = Wall(state.now.wall.0.saturating_sub(linked_for));
-        Some((peer, Addresses { direct, since }))
+        let is_open = Some(direct.iter().any(|it| is_public(it.ip())));
+        Some((peer, Addresses { direct, since, is_open }))
     });
     let chosen = choose_for_token(candidates).into_iter();
     chosen.filter_map(|peer| Some((peer, *addresses_of(peer)?.first()?))).collect()
@@ -184,8 +213,20 @@ impl Context<'_, FleetState> {
                     self.note_news();
                 }
             }
-            Change::NetworkChanged => self.note_news(),
-            Change::LinkUp { peer, .. } => self.on_first_link(*peer),
+            Change::NetworkChanged => {
+                self.forget_failed_rounds(|_| true);
+                self.note_news();
+            }
+            Change::LinkUp { peer, .. } => {
+                self.forget_failed_rounds(|rounds| rounds.was_cut_off);
+                self.on_first_link(*peer);
+            }
+            // The caller may have been removed since a stand-in was last tried.
+            Change::StreamPermitted { .. }
+                if self.fleets.stand_ins.rounds.values().any(|it| it.failed > 0) =>
+            {
+                self.note_news();
+            }
             Change::PeerNeeded(peer) | Change::GoalChanged(peer) => self.plan_question(*peer),
             _ => {}
         }
@@ -197,6 +238,26 @@ impl Context<'_, FleetState> {
         let FleetState { machine, stand_ins, .. } = self.own();
         for id in machine.ids(None) {
             stand_ins.rounds.entry(id).or_default().news_due.get_or_insert(due);
+        }
+    }
+
+    /// Ends the backoff of the rounds whose failure says nothing any more, and begins the next.
+    fn forget_failed_rounds(&mut self, is_outdated: fn(&Rounds) -> bool) {
+        let now = self.now.mono;
+        let mut has_forgotten = false;
+        for rounds in self.own().stand_ins.rounds.values_mut() {
+            if rounds.failed > 0 && is_outdated(rounds) {
+                let (alone_since, news_due) = (rounds.alone_since, Some(now));
+                *rounds = Rounds { alone_since, news_due, ..Rounds::default() };
+                has_forgotten = true;
+            }
+        }
+
+        // A round that was running has backoffs of its own.
+        if has_forgotten {
+            for stand_in in self.fleets.stand_ins.wanted.clone() {
+                self.emit(Change::DialAgain(stand_in));
+            }
         }
     }
 
@@ -230,7 +291,10 @@ impl Context<'_, FleetState> {
         self.own().stand_ins.rounds.retain(|id, _| fleets.contains(id));
         let mut wanted = BTreeSet::new();
         for id in fleets {
-            let mut rounds = self.fleets.stand_ins.rounds.get(&id).copied().unwrap_or_default();
+            // A fleet that has just been joined is news too.
+            let news_due = Some(self.now.mono.after(STAND_IN_AFTER));
+            let rounds = self.fleets.stand_ins.rounds.get(&id).copied();
+            let mut rounds = rounds.unwrap_or(Rounds { news_due, ..Rounds::default() });
             let stand_ins = self.review_rounds(id, &mut rounds);
             self.own().stand_ins.rounds.insert(id, rounds);
             self.deposit_addresses(id, &stand_ins);
@@ -252,8 +316,14 @@ impl Context<'_, FleetState> {
             *rounds = Rounds { news_due, ..Rounds::default() };
             return Vec::new();
         }
+
         let mut others = machine.stand_ins_to_try(self.now, id, own_addresses(self));
-        let enough = self.stand_ins_needed(id).min(others.len());
+        let from_token = if others.is_empty() && !machine.stands_in(id) {
+            machine.stand_ins_of_token(id).to_vec()
+        } else {
+            Vec::new()
+        };
+        let enough = self.stand_ins_needed(id).min(others.len() + from_token.len());
         let is_linked = |peer: &mut NodeId| self.connections.links.carries(*peer);
         let mut linked: Vec<NodeId> = others.extract_if(.., is_linked).collect();
         if linked.len() >= enough {
@@ -261,18 +331,30 @@ impl Context<'_, FleetState> {
             linked.truncate(enough);
             return linked;
         }
+
         let is_alone = linked.is_empty() && relays(self, id).next().is_none();
         rounds.alone_since = is_alone.then(|| rounds.alone_since.unwrap_or(now));
         if rounds.began.take_if(|at| now.since(*at) >= STAND_IN_ROUND).is_some() {
             rounds.failed += 1;
             rounds.is_urgent = false;
+            rounds.was_cut_off = self.connections.links.peers().next().is_none();
         }
+
         if rounds.began.is_none() && (self.is_round_due(id, rounds) || is_awaited) {
             let is_urgent = rounds.news_due.is_some();
             *rounds = Rounds { began: Some(now), is_urgent, news_due: None, next: None, ..*rounds };
+
+            // Whoever answers there proves itself a member, or learns nothing. Then it names the others.
+            for address in from_token {
+                let target = DialTarget::Sockets { direct: vec![address] };
+                self.emit(Change::Dial(Goal::Peer(self.me), target));
+            }
         }
+
         rounds.is_urgent |= rounds.began.is_some() && (is_awaited || self.fleets.is_catching_up());
-        if let Some((tried, _)) = rounds.progress(now) {
+        if let Some((tried, _)) = rounds.progress(now)
+            && !others.is_empty()
+        {
             // Later rounds begin with those that the earlier ones may have had no time for.
             let skipped = 3 * rounds.failed as usize % others.len();
             others.rotate_left(skipped);
@@ -309,8 +391,8 @@ impl Context<'_, FleetState> {
         let (idle, working) = rounds.next.unwrap_or_else(|| self.plan_round(id, rounds));
         rounds.next = Some((idle, working));
         let is_working = || {
-            !self.fleets.in_use.is_empty()
-                || self.fleets.up.keys().any(|peer| self.fleets.is_contact(*peer))
+            let has_contact = || self.fleets.up.keys().any(|peer| self.fleets.is_contact(*peer));
+            !self.fleets.in_use.is_empty() || (rounds.failed == 0 && has_contact())
         };
         idle <= now
             || (working <= now && is_working())
@@ -324,7 +406,8 @@ impl Context<'_, FleetState> {
         let now = self.now.mono;
         let idle = now.after(self.rng().jitter(STAND_IN_IDLE.nth(rounds.failed)));
         if rounds.failed > 0 {
-            return (idle, idle);
+            // The streams of a removed member must not last as long as an idle member's backoff.
+            return (idle, now.after(STAND_IN_ROUND));
         }
         let machine = &self.fleets.machine;
         let spread = return_spread(machine.crowd(id));
@@ -335,11 +418,23 @@ impl Context<'_, FleetState> {
     /// Leaves this member's addresses with its relays, and with the stand-ins in their place.
     fn deposit_addresses(&mut self, id: FleetId, stand_ins: &[NodeId]) {
         let direct = self.shown_addresses();
-        let holders = relays(self, id).chain(stand_ins.iter().copied());
-        let due = holders.filter(|it| self.fleets.machine.needs_deposit(self.now, *it, id, direct));
+        let is_open = instance::is_open(self) && !direct.is_empty();
+        let machine = &self.fleets.machine;
+
+        // A member that knows no stand-in learns of them from any member that takes its addresses.
+        let is_lost = machine.stand_ins(self.now, id).next().is_none() && is_relay_late(self, id);
+        let members = is_lost.then(|| self.fleets.up.keys().copied()).into_iter().flatten();
+        let members = members.filter(|peer| machine.is_valid_member(self.now, id, *peer));
+
+        let holders = relays(self, id).chain(stand_ins.iter().copied()).chain(members);
+        let due = holders.filter(|it| machine.needs_deposit(self.now, *it, id, direct, is_open));
         let due: Vec<NodeId> = due.filter(|_| self.is_active()).collect();
-        let direct = if due.is_empty() { Vec::new() } else { direct.to_vec() };
-        let own = Addresses { direct, since: self.fleets.stand_ins.settled_at };
+        if due.is_empty() {
+            return;
+        }
+
+        let since = self.fleets.stand_ins.settled_at;
+        let own = Addresses { direct: direct.to_vec(), since, is_open: is_open.then_some(true) };
         for holder in due {
             self.own().machine.deposit(holder, id, own.clone());
         }
@@ -367,7 +462,7 @@ impl Context<'_, FleetState> {
             return;
         }
         if self.fleets.stand_ins.questions.get(&peer).is_none() && self.is_sought(peer) {
-            let has_addresses = self.connections.last_addresses.contains_key(&peer);
+            let has_addresses = self.connections.addresses.knows(peer);
             let mut at = self.now.mono;
             if has_addresses || !is_stranded(self, peer) {
                 at = at.after(STAND_IN_AFTER);

@@ -263,6 +263,36 @@ fn an_idle_member_hears_of_a_removal_before_it_takes_the_removed_ones_call() {
 }
 
 #[test]
+fn so_does_one_whose_rounds_have_failed_while_its_network_was_down() {
+    let mut fleet = Fleet::unacquainted(MANY);
+    assert!(fleet.pings_job(20, 21));
+    fleet.world.dark.insert(21);
+    fleet.lose_only_relay();
+    fleet.world.run_for(2 * STAND_IN_IDLE.first);
+    fleet.remove_at(33, 20);
+    fleet.world.dark.remove(&21);
+    fleet.world.log.clear();
+    assert!(!fleet.pings_job(20, 21));
+}
+
+#[test]
+fn a_new_host_finds_the_stand_ins_through_its_token() {
+    let mut fleet = Fleet::unacquainted(FEW);
+    fleet.world.start(ADMIN, member(ADMIN, 90));
+    let mut token = fleet.invite("worker", lasting);
+    (token.relays, token.stand_ins) = (vec![relay(9)], vec![addr(59), addr(DB)]);
+    fleet.world.run_for(secs(5));
+    fleet.lose_only_relay();
+
+    fleet.start(20, "job-20");
+    fleet.join(20, &token).unwrap();
+    fleet.set_relay_connected(false);
+    fleet.world.run_for(secs(5));
+    assert_eq!(fleet.stand_ins(20), STAND_INS);
+    assert!(fleet.pings_job(14, 20));
+}
+
+#[test]
 fn a_removal_ends_open_streams_at_once_and_reaches_the_idle_within_two_minutes() {
     let mut fleet = Fleet::unacquainted(MANY);
     fleet.set_policy_at(DB, r#"{"default": "allow"}"#);

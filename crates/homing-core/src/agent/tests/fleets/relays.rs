@@ -174,9 +174,8 @@ fn the_call_that_finds_the_relays_silent_reaches_a_member_that_it_never_met() {
 
         // The transport does not notice, and goes on reporting the relays as connected.
         fleet.world.dark.extend(listed);
-        let known = &fleet.world.agent(20).state.connections.last_addresses;
-        let (fellows, others): (Vec<u8>, Vec<u8>) =
-            (21..32).partition(|n| known.contains_key(&id(*n)));
+        let known = &fleet.world.agent(20).state.connections.addresses;
+        let (fellows, others): (Vec<u8>, Vec<u8>) = (21..32).partition(|n| known.knows(id(*n)));
         assert!(!fellows.is_empty() && !others.is_empty());
         let calls = [fellows, others]
             .map(|all| all.into_iter().map(|n| fleet.world.begin(20, ping(n))).collect::<Vec<_>>());

@@ -179,7 +179,8 @@ fn a_direct_link_to_a_crowded_relay_lasts_until_its_connection_is_lost() {
 fn a_former_fellow_is_not_offline_while_a_crowded_relay_owes_its_record() {
     let (mut fleet, _) = with_crowded_relay();
     // A member forgets the addresses of such a fellow, but not its name.
-    fleet.world.nodes.get_mut(&WORKER).unwrap().agent.state.connections.last_addresses.clear();
+    fleet.world.nodes.get_mut(&WORKER).unwrap().agent.state.connections.addresses =
+        Default::default();
     fleet.world.dark.insert(RELAY);
     assert_calls_wait(&mut fleet, 4);
 }
