@@ -290,6 +290,34 @@ impl Router {
         Ok(outside)
     }
 
+    /// Maps one UDP port of the router's present address to the same port of `host`. The mapping has
+    /// no state, so none of it survives [`Self::rebind`], after which this has to be called again.
+    pub fn open_port(&self, host: &Host, port: u16) -> Result<()> {
+        let (outside, inside) = (self.wan(), host.address());
+        let rules = format!(
+            "add table ip port
+             flush table ip port
+             table ip port {{
+               chain arrive {{ type filter hook prerouting priority raw;
+                 iifname wan ip daddr {outside} udp dport {port} notrack ip daddr set {inside}
+                 iifname lan ip saddr {inside} udp sport {port} notrack
+               }}
+               chain leave {{ type filter hook postrouting priority 200;
+                 oifname wan ip saddr {inside} udp sport {port} ip saddr set {outside}
+               }}
+             }}
+             add rule ip lab forward ip daddr {inside} udp dport {port} accept\n"
+        );
+        self.uplink.namespace.nft(&rules).map(drop)
+    }
+
+    /// Switches forwarding off (`false`) or on again. The hosts inside notice neither.
+    pub fn forward(&self, is_on: bool) -> Result<()> {
+        let off =
+            "table ip off { chain f { type filter hook forward priority -2; policy drop; }; }\n";
+        self.uplink.namespace.nft(if is_on { "delete table ip off\n" } else { off }).map(drop)
+    }
+
     /// Drops all mappings and keeps the external address, like a router that restarts.
     pub fn flush(&self) -> Result<()> {
         self.uplink.replace_address(self.wan())

@@ -4,7 +4,7 @@ use std::cell::Cell;
 use std::net::Ipv4Addr;
 
 use anyhow::{Context, Result, ensure};
-use homing_nat_lab::agent::Agent;
+use homing_nat_lab::agent::{Agent, Relay};
 use homing_nat_lab::nat::Nat::PortRestricted;
 use homing_nat_lab::topology::{Lab, Router};
 use homing_testing::daemon::MULTICAST_DNS;
@@ -13,7 +13,7 @@ use serde_json::Value;
 
 use crate::harness::{Notes, Scenario};
 use crate::members::{Caller, EXPOSE_WEB, invite, serve, wait};
-use crate::world::Machine;
+use crate::world::{Machine, status};
 
 pub(crate) const SCENARIOS: &[Scenario] = &[
     Scenario {
@@ -32,6 +32,16 @@ pub(crate) const SCENARIOS: &[Scenario] = &[
         run: closed_port,
     },
     Scenario { name: "a_removed_member_is_no_contact_any_more", needs_binary: true, run: removed },
+    Scenario {
+        name: "neighbours_in_a_cloud_use_their_private_addresses",
+        needs_binary: true,
+        run: neighbours,
+    },
+    Scenario {
+        name: "cloud_machines_stand_in_before_older_ones_behind_nats",
+        needs_binary: true,
+        run: open_stand_ins,
+    },
 ];
 
 const MEMBERS: usize = 60;
@@ -274,6 +284,49 @@ fn removed(_: &mut Notes) -> Result<()> {
     ensure!(founder.contacts()? == [stays.place()], "a newcomer would be led to it");
     wait("the other member has forgotten it", || {
         ensure!(stays.contacts()? == [founder.place()]);
+        Ok(())
+    })
+}
+
+fn neighbours(_: &mut Notes) -> Result<()> {
+    let clouds = Clouds::new()?;
+    let founder = clouds.founder()?;
+    let token = invite(founder.agent(), "worker")?;
+    let one = clouds.start(1, "one", &["--join", &token])?;
+    let two = clouds.start(1, "two", &["--join", &token])?;
+    one.until_serving()?;
+    two.until_serving()?;
+
+    let private = format!("{}:{PORT}", two.caller.machine.host.address());
+    wait("the call takes the private path", || {
+        one.call("two").map_err(anyhow::Error::msg)?;
+        let path = &status(one.agent(), "two")?["path"];
+        ensure!(path["remote"] == private, "{path}");
+        Ok(())
+    })?;
+
+    let info = one.agent().json(&["info"])?;
+    ensure!(!info["health"].to_string().contains("no_relay"), "it is told to get a relay: {info}");
+    Ok(())
+}
+
+fn open_stand_ins(_: &mut Notes) -> Result<()> {
+    let clouds = Clouds::new()?;
+    let relay_host = clouds.lab.host(clouds.lab.public())?;
+    let relay = Relay::start(&relay_host)?;
+    let mut founder = clouds.rent(0, "founder", None)?;
+    founder.start(&["--relay", relay.url()])?;
+    founder.agent().json(&["fleet", "create", "lab"])?;
+    let token = invite(founder.agent(), "worker")?;
+
+    let mut members = Vec::new();
+    for (name, port) in [("a", None), ("b", None), ("c", None), ("d", None), ("open", Some(PORT))] {
+        members.push(clouds.rent(1, name, port)?);
+        members.last_mut().context("a member")?.start(&["--join", &token])?;
+    }
+    wait("the youngest member stands in", || {
+        let stand_ins = &founder.agent().json(&["status"])?["stand_ins"];
+        ensure!(stand_ins.to_string().contains(&members[4].place()), "{stand_ins}");
         Ok(())
     })
 }

@@ -3,6 +3,7 @@
 //! `--exact`, `--skip WORD`, `--test-threads`) and never captures output.
 #![allow(clippy::unwrap_used, clippy::print_stdout, clippy::print_stderr)]
 
+mod addresses;
 mod choices;
 mod clouds;
 mod containers;
@@ -67,6 +68,7 @@ fn main() -> ExitCode {
         fleets::SCENARIOS,
         stand_ins::SCENARIOS,
         clouds::SCENARIOS,
+        addresses::SCENARIOS,
         public::SCENARIOS,
         leases::SCENARIOS,
         names::SCENARIOS,
