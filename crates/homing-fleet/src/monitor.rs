@@ -77,10 +77,10 @@ impl Monitor {
     #[boxed]
     pub async fn refresh(&self) -> Result<Vec<FleetView>, ApiError> {
         let now = self.dialer.agent.now();
-        let (fleets, has_relay) =
-            self.dialer.agent.query(move |agent| (agent.fleets(now), agent.has_relay())).await?;
+        let fleets = self.dialer.agent.query(move |agent| agent.fleets(now)).await?;
 
-        // A fleet whose members reach each other does not need one.
+        // A fleet whose members reach each other needs no relay.
+        let has_relay = !self.dialer.transport.relays().is_empty();
         let is_connected = fleets.iter().any(|fleet| fleet.peers > 0);
         self.dialer.health.set("no_relay", !has_relay && !is_connected, String::new);
 

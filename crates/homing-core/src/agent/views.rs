@@ -457,12 +457,6 @@ impl Agent {
         self.state.fleets.machine.views(now)
     }
 
-    /// Returns whether the settings or a fleet name a relay for this agent.
-    #[must_use]
-    pub fn has_relay(&self) -> bool {
-        self.state.has_relay()
-    }
-
     /// Lists the members that this agent's tokens lead to, and where.
     #[must_use]
     pub fn token_stand_ins(&self, id: FleetId) -> Vec<(NodeId, std::net::SocketAddr)> {

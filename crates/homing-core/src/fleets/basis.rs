@@ -107,8 +107,8 @@ pub(super) fn handback(notice: &Notice) -> Option<Wall> {
 /// Returns the limits in a member's `pending` confirmation, if the ledger has put them in place of
 /// those that it has signed. They apply at once, because the member may never return.
 ///
-/// A rename, a retag or the creator's confirmation also replaces a later token, which a host with only its key uses until it
-/// hears from the fleet.
+/// A rename, a retag or the creator's confirmation also replaces a later token, which a host with
+/// only its key uses until it hears from the fleet.
 #[must_use]
 pub fn replacement<'a>(
     ledger: &Ledger,

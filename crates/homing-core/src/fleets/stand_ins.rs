@@ -76,7 +76,8 @@ impl Fleets {
     }
 
     /// Lists the other stand-ins in the order in which this member tries them: those on its own
-    /// network first, and then the open ones. The rest of the order differs from member to member, which spreads the load.
+    /// network first, and then the open ones. The rest of the order differs from member to member,
+    /// which spreads the load.
     pub(crate) fn stand_ins_to_try(
         &self,
         now: Now,

@@ -41,7 +41,7 @@ macro_rules! keys {
 keys! {
     "name" Text "" "the agent's name, a DNS label such as my-agent";
     "identity" Text "" "path of the key file; unset: identity.json in the home directory";
-    "listen" Text "" "address for QUIC (UDP) and lanes (TCP), such as 0.0.0.0:41641 for IPv4 and IPv6; unset: any free port";
+    "listen" Text "" "address for QUIC (UDP) and lanes (TCP), such as 0.0.0.0:41641; unset: any free port";
     "public_address" Text "" "HOST:PORT at which other networks reach this agent; unset: learnt from peers";
     "relays" List "" "relay URLs printed by `homing relay serve`, or `public`";
     "peers" List "" "peers to join through: tickets or ADDRESS@HOST:PORT";

@@ -7,7 +7,7 @@ use std::time::Duration;
 use homing_types::{Mono, NodeId};
 
 use super::queue::Urgency;
-use super::{Dialer, is_reached};
+use super::{Dialer, Seed, SeedTarget, is_reached};
 use crate::agent::change::Change;
 use crate::agent::context::Context;
 use crate::agent::protocols::{fleets, introductions};
@@ -295,6 +295,26 @@ impl Context<'_, Dialer> {
         if let Goal::Peer(peer) = goal {
             let is_urgent = matches!(self.urgency(goal), Some(Urgency::Call));
             self.inquire(peer, is_urgent);
+        }
+    }
+
+    /// Skips the backoff of a peer that is called. If no link is left, the peers to join through are
+    /// tried too, because only they could say where it is.
+    pub(super) fn retry_for_call(&mut self, peer: NodeId) {
+        let mut goals = vec![Goal::Peer(peer)];
+        let links = &self.connections.links;
+        if !links.peers().any(|other| links.carries(other)) {
+            let is_hint = |seed: &&Seed| matches!(seed.target, SeedTarget::Hint(_));
+            goals.extend(self.dialer.seeds.iter().filter(is_hint).map(|seed| Goal::Seed(seed.id)));
+        }
+
+        let now = self.now.mono;
+        for goal in goals {
+            self.with_goal(goal, |redial| {
+                if !redial.has_fresh_dials(now) {
+                    redial.skip_backoff(now);
+                }
+            });
         }
     }
 

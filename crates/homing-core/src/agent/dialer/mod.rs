@@ -497,26 +497,6 @@ impl Context<'_, Dialer> {
         }
     }
 
-    /// Skips the backoff of a peer that is called. If no link is left, the peers to join through are
-    /// tried too, because only they could say where it is.
-    fn retry_for_call(&mut self, peer: NodeId) {
-        let mut goals = vec![Goal::Peer(peer)];
-        let links = &self.connections.links;
-        if !links.peers().any(|other| links.carries(other)) {
-            let is_hint = |seed: &&Seed| matches!(seed.target, SeedTarget::Hint(_));
-            goals.extend(self.dialer.seeds.iter().filter(is_hint).map(|seed| Goal::Seed(seed.id)));
-        }
-
-        let now = self.now.mono;
-        for goal in goals {
-            self.with_goal(goal, |redial| {
-                if !redial.has_fresh_dials(now) {
-                    redial.skip_backoff(now);
-                }
-            });
-        }
-    }
-
     fn skip_backoff(&mut self, peer: NodeId) {
         let now = self.now.mono;
         self.with_goal(Goal::Peer(peer), |redial| redial.skip_backoff(now));
