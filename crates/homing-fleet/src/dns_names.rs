@@ -1,4 +1,4 @@
-//! Has an agent that writes a DNS name into its tokens look that name up too.
+//! Looks up the DNS names that this agent has written into its tokens.
 //!
 //! The other members get the name from their tokens. The fleet's creator has no such token, and would
 //! stay alone once all hosts have new addresses.

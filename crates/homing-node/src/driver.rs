@@ -87,7 +87,6 @@ pub(crate) struct Driver {
     pointers: Arc<homing_discovery::pointers::Pointers>,
     pub(crate) relay: Option<Arc<RelayRole>>,
     pub(crate) monitoring: Arc<Monitoring>,
-    /// Whether the settings name a relay.
     replies: BTreeMap<RequestId, PendingReply>,
     next_request: u64,
     stopping: bool,

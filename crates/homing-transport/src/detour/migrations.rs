@@ -51,7 +51,7 @@ impl Migrations {
             self.watch_new_paths(connection);
         }
 
-        // iroh lists a path that closes no longer by the time that its controller is dropped.
+        // iroh removes a closed path from its list before the controller is dropped.
         let mut migrated = Vec::new();
         for path in self.paths.iter_mut().filter(|it| it.stage == Stage::Unmoved) {
             if path.meter.is_abandoned(bell) {

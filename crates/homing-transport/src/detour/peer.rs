@@ -176,8 +176,8 @@ impl Watcher {
             && connection.paths().iter().any(|path| path.is_relay())
     }
 
-    /// Has both ends leave their direct path for a moment. The peer then opens it anew on each of its
-    /// connections, which shows iroh the new address.
+    /// Moves both ends off their direct path for a moment. The peer then reopens the path on each of
+    /// its connections, so iroh learns the new address.
     fn begin_short_stay(&self, now: Mono) {
         let (fault, length) = (PathFault::Silent, STAY_AFTER_MIGRATION);
         self.peer.choice.lock().on_told(now, fault, length);

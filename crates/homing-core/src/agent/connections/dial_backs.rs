@@ -1,4 +1,4 @@
-//! Tries for a peer whether strangers can dial it. `instance/addresses` is the side that asks.
+//! Tests whether strangers can dial a peer. `instance/addresses` is the side that asks.
 
 use std::net::SocketAddr;
 

@@ -156,7 +156,7 @@ impl Context<'_, Instance> {
         self.ask_relay();
     }
 
-    /// Has a relay try a member's public address. No timer runs for a repeat, which is not urgent.
+    /// Asks a relay to try this member's public address. No timer runs for a repeat, which is not urgent.
     fn ask_relay(&mut self) {
         let may_stand_in = self.fleets.has_joined()
             && !self.settings.public
