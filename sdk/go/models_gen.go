@@ -1135,6 +1135,9 @@ type Fleet struct {
 	PolicyVersion *uint64 `json:"policy_version,omitzero"`
 	// Whether a member, relay or registry that follows the fleet is connected.
 	Connected bool `json:"connected"`
+	// Whether this agent's membership will end with its token, unless a member that has the
+	// fleet's key or a delegate key comes online before then.
+	NeedsSigner bool `json:"needs_signer"`
 	// What members can reach here. Only joining or creating a fleet reports it, and only once the
 	// policy is known.
 	Opens []Opening `json:"opens,omitzero"`
@@ -3159,6 +3162,8 @@ type StandIn struct {
 	Address string `json:"address"`
 	// Its node ID.
 	NodeID string `json:"node_id"`
+	// Whether the fleet's relays have named it. Otherwise only this agent's new tokens lead to it.
+	ForRelay bool `json:"for_relay"`
 	// The UDP address that this agent's new tokens have for it.
 	Direct string `json:"direct,omitzero"`
 }

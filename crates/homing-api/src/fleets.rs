@@ -45,6 +45,9 @@ pub struct Fleet {
     pub policy_version: Option<u64>,
     /// Whether a member, relay or registry that follows the fleet is connected.
     pub connected: bool,
+    /// Whether this agent's membership will end with its token, unless a member that has the fleet's
+    /// key or a delegate key comes online before then.
+    pub needs_signer: bool,
 }
 
 /// An agent's verified membership of a fleet.

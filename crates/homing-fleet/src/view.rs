@@ -24,6 +24,7 @@ pub(crate) fn of_ledger(ledger: &Ledger, keyring: &Keyring) -> api::Fleet {
         members: 0,
         policy_version: ledger.policy().map(|(version, _)| version.into()),
         connected: false,
+        needs_signer: false,
     }
 }
 
@@ -46,8 +47,18 @@ pub fn fleet(view: &FleetView, keyring: &Keyring, members: usize) -> api::Fleet 
         membership: view.membership.as_ref().map(|m| membership(m, lost_name(view).is_none())),
         members: members as u64,
         connected: view.peers > 0,
+        needs_signer: needs_signer(view),
         ..of_ledger(&view.ledger, keyring)
     }
+}
+
+/// Returns whether a membership that is meant to last is unconfirmed, and only another member could
+/// confirm it. A trusted relay would do so as soon as it has time.
+#[must_use]
+pub fn needs_signer(view: &FleetView) -> bool {
+    let Some(own) = &view.membership else { return false };
+    let is_due = own.invitation().is_lasting() && !own.is_ephemeral() && !own.is_confirmed();
+    is_due && !view.administered && view.ledger.trusted_relays().next().is_none()
 }
 
 /// Returns the other member that holds this agent's name, if there is one.

@@ -1148,6 +1148,9 @@ export interface Fleet {
   policy_version: number | null;
   /** Whether a member, relay or registry that follows the fleet is connected. */
   connected: boolean;
+  /** Whether this agent's membership will end with its token, unless a member that has the fleet's
+   * key or a delegate key comes online before then. */
+  needs_signer: boolean;
   /** What members can reach here. Only joining or creating a fleet reports it, and only once the
    * policy is known. */
   opens?: Array<Opening> | null;
@@ -3208,6 +3211,8 @@ export interface StandIn {
   address: string;
   /** Its node ID. */
   node_id: string;
+  /** Whether the fleet's relays have named it. Otherwise only this agent's new tokens lead to it. */
+  for_relay: boolean;
   /** The UDP address that this agent's new tokens have for it. */
   direct?: string | null;
 }

@@ -49,6 +49,8 @@ pub struct StandIn {
     /// The member, which may be this agent.
     #[serde(flatten)]
     pub member: PeerSummary,
+    /// Whether the fleet's relays have named it. Otherwise only this agent's new tokens lead to it.
+    pub for_relay: bool,
     /// The UDP address that this agent's new tokens have for it.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub direct: Option<std::net::SocketAddr>,

@@ -116,14 +116,7 @@ impl Node {
         self.hear_of_name(&fleet).await;
 
         // The answer shows whether anybody can confirm this member now.
-        let has_heard = |f: &FleetView| {
-            f.synced == 0
-                || f.administered
-                || f.ledger.trusted_relays().next().is_some()
-                || f.membership.as_ref().is_none_or(|own| {
-                    own.is_confirmed() || own.is_ephemeral() || !own.invitation().is_lasting()
-                })
-        };
+        let has_heard = |fleet: &FleetView| fleet.synced == 0 || !view::needs_signer(fleet);
         let fleet = self.wait_for_fleet(id, CONFIRMATION_TIMEOUT, &has_heard).await?;
 
         // Fetching the roster at every join would cost a large fleet quadratic traffic.

@@ -1,7 +1,6 @@
 //! `status`, `ping`, `resolve`, `peers`, aliases.
 
-use std::collections::BTreeMap;
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use data_encoding::HEXLOWER;
@@ -67,13 +66,15 @@ impl Node {
             let mut all = Vec::new();
             for fleet in agent.fleets(now) {
                 let in_tokens = BTreeMap::from_iter(agent.token_stand_ins(fleet.ledger.id()));
-                let mut names = BTreeMap::from_iter(fleet.stand_ins);
+                let for_relay = BTreeMap::from_iter(fleet.stand_ins);
+                let mut names = for_relay.clone();
                 for &node in in_tokens.keys() {
                     names.entry(node).or_insert_with(|| agent.peer(now, node).name);
                 }
                 all.extend(names.into_iter().map(|(node_id, name)| StandIn {
                     fleet: fleet.ledger.name().to_string(),
                     member: PeerSummary { name, address: Address::of(&node_id), node_id },
+                    for_relay: for_relay.contains_key(&node_id),
                     direct: in_tokens.get(&node_id).copied(),
                 }));
             }

@@ -10,13 +10,12 @@ use std::sync::OnceLock;
 use clap::Args;
 use homing_api::documents::{JoinFleet, JoinedFleet, parse_offer};
 use homing_api::fleets::{Fleet, Membership};
-use homing_api::{ApiError, Code, HOMING, Stamp};
+use homing_api::{ApiError, Code, HOMING};
 use homing_control::problem::silence::Addresses;
 use homing_fleet::oidc::Application;
 use homing_fleet::startup::{self, Credential};
 use homing_fleet::{token_files, update};
 use homing_types::Service;
-use homing_types::fleet::limits::NEVER;
 use homing_types::fleet::{Notice, Token};
 
 use super::fleet::offer;
@@ -237,7 +236,11 @@ impl JoinFlags {
                 fleet.name,
                 why_unanswered(token)
             ));
-        } else if let Some(end) = end_without_signer(session, &fleet, token).await? {
+        } else if let Some(own) = &fleet.membership
+            && fleet.needs_signer
+            && !fleet.can_sign
+        {
+            let end = own.renewable_until;
             output::inform(&format!(
                 "warning: nobody has confirmed this member, so its membership ends at {end}\n  \
                  try: before then, start a member that has the key of fleet {} or a delegate key",
@@ -315,28 +318,6 @@ async fn is_obsolete(session: &Session, token: &Token) -> Result<bool, ApiError>
         }
     }
     Ok(false)
-}
-
-/// Returns when a membership that was meant to last will end, if nobody has been there to confirm it.
-async fn end_without_signer(
-    session: &Session,
-    fleet: &Fleet,
-    token: &Token,
-) -> Result<Option<Stamp>, ApiError> {
-    let Some(own) = &fleet.membership else { return Ok(None) };
-    let is_settled = own.renewable_until.0 >= NEVER || own.ephemeral || fleet.can_sign;
-    if is_settled || !token.invitation().is_lasting() {
-        return Ok(None);
-    }
-
-    // A trusted relay confirms it as soon as it has time.
-    for text in session.client()?.export_fleets().await?.updates {
-        let ledger = update::ledger(&text)?;
-        if ledger.id() == token.ledger().id() && ledger.trusted_relays().next().is_some() {
-            return Ok(None);
-        }
-    }
-    Ok(Some(own.renewable_until))
 }
 
 /// Returns whether nobody has seen the join who could know that its token was revoked.

@@ -156,7 +156,7 @@ fn table(overview: &Overview) -> String {
     for members in status.stand_ins.chunk_by(|a, b| a.fleet == b.fleet) {
         let names: Vec<_> = members.iter().map(|it| it.member.label()).collect();
         let fleet = &members[0].fleet;
-        let role = if members[0].direct.is_some() { "in new tokens" } else { "for the relay" };
+        let role = if members[0].for_relay { "for the relay" } else { "in new tokens" };
         text.push_str(&format!("stand-ins {role} of {fleet}: {}\n", names.join(", ")));
     }
     if !dht_only.is_empty() {

@@ -1428,6 +1428,9 @@ class Fleet(Model):
     """The version of the policy; `None` if none is known."""
     connected: bool
     """Whether a member, relay or registry that follows the fleet is connected."""
+    needs_signer: bool
+    """Whether this agent's membership will end with its token, unless a member that has the
+    fleet's key or a delegate key comes online before then."""
     opens: list[Opening] | None = None
     """What members can reach here. Only joining or creating a fleet reports it, and only once
     the policy is known."""
@@ -3395,6 +3398,9 @@ class StandIn(Model):
     """Its address."""
     node_id: str
     """Its node ID."""
+    for_relay: bool
+    """Whether the fleet's relays have named it. Otherwise only this agent's new tokens lead to
+    it."""
     direct: str | None = None
     """The UDP address that this agent's new tokens have for it."""
 
