@@ -110,7 +110,7 @@ pub enum Input {
         /// The link, which should be replaced.
         link: LinkId,
     },
-    /// The peer that dialled a link now sends from another address, which the transport does not know.
+    /// The peer that dialled a link now sends from another address, which the transport does not use.
     LinkMoved {
         /// The link, which still works.
         link: LinkId,

@@ -20,6 +20,7 @@ pub mod metrics;
 mod no_proxy;
 mod proxies;
 mod proxy;
+pub mod raw_keys;
 pub mod server;
 pub mod tls;
 mod variables;

@@ -20,12 +20,12 @@ use tokio::sync::{OwnedSemaphorePermit, Semaphore, oneshot};
 use tokio::time::timeout;
 use tracing::debug;
 
-use crate::doors::remote_of;
+use crate::doors::{instance_of, remote_of};
 use crate::links::NewLink;
 use crate::shared::Shared;
 use crate::tasks::Tasks;
 use crate::types::{ALPN_MESH, ALPN_SHARED, ALPN_STREAM};
-use crate::{detour, in_use, limits, quic, spans, streams};
+use crate::{addressee, detour, in_use, limits, quic, spans, streams};
 
 /// Closes a `homing/stream/1` connection of an endpoint that was not admitted.
 pub(crate) const CLOSE_NOT_ADMITTED: VarInt = VarInt::from_u32(0x101);
@@ -80,6 +80,10 @@ async fn handle_incoming(
     permit: OwnedSemaphorePermit,
     unfinished: Arc<()>,
 ) {
+    if door == Door::Main && addressee::is_for_another(&incoming, instance_of(shared.doors.main_id))
+    {
+        return incoming.ignore();
+    }
     if !shared.doors.single() && !may_enter(&shared, door, &incoming).await {
         return incoming.refuse();
     }

@@ -19,7 +19,7 @@ use crate::links::NewLink;
 use crate::relays::loopback;
 use crate::shared::Shared;
 use crate::types::{ALPN_MESH, ALPN_SHARED, TransportEvent};
-use crate::{detour, limits, whois};
+use crate::{addressee, detour, limits, whois};
 
 /// Performs one dial and reports the result.
 pub(crate) async fn run(
@@ -45,7 +45,7 @@ pub(crate) async fn back(
     address: SocketAddr,
     endpoint: InstanceId,
 ) {
-    if whois::ask(&[address]).await.is_ok_and(|(found, _)| found == endpoint) {
+    if whois::finds(endpoint, &[address]).await {
         shared.emit(TransportEvent::Input(Input::DialledBack { link, address })).await;
     }
 }
@@ -97,8 +97,9 @@ async fn reach_anyone(
     shared: &Arc<Shared>,
     direct: &[SocketAddr],
 ) -> Result<(Connection, Door), DialError> {
-    let (endpoint, addr) = whois::ask(direct).await?;
-    if endpoint == instance_of(shared.doors.main_id) {
+    let own = instance_of(shared.doors.main_id);
+    let (endpoint, addr) = whois::ask(direct, |key| key != own).await?;
+    if endpoint == own {
         return Err(DialError::Myself);
     }
     reach(shared, endpoint, Door::Main, &[], &[addr], ALPN_MESH).await
@@ -113,69 +114,105 @@ pub(crate) async fn reach(
     direct: &[SocketAddr],
     alpn: &[u8],
 ) -> Result<(Connection, Door), DialError> {
-    let attempt = || Box::pin(shake_hands(shared, endpoint, from, relays, direct, alpn));
-    if from == Door::Main {
-        tokio::select! {
-            biased;
-            reached = attempt() => return reached,
-            () = Box::pin(until_worth_restarting(shared, endpoint, direct)) => {}
-        }
+    let mut handshake = Handshake { shared, endpoint, from, relays, direct, alpn, is_named: false };
+    let reached = handshake.run().await;
+
+    // The wrong key may have come from a former address, which only iroh remembers.
+    if matches!(reached, Err(DialError::OtherKey)) && whois::finds(endpoint, direct).await {
+        handshake.is_named = true;
+        return handshake.run().await;
     }
-    attempt().await
+    reached
 }
 
-/// Waits until a new handshake would take a better path than the running one.
-///
-/// A handshake stays on the path that has first answered it, even if only small packets pass there.
-/// If it ended after all, its connection would hold that path, and iroh's punches on it would no
-/// longer bring the pair back from the detour.
-async fn until_worth_restarting(shared: &Shared, endpoint: InstanceId, direct: &[SocketAddr]) {
-    tokio::select! {
-        () = stranded::make_way(shared, endpoint, direct) => {}
-        () = shared.detours.until_direct_path_left(endpoint) => {}
-    }
-}
-
-async fn shake_hands(
-    shared: &Arc<Shared>,
+/// The handshake of one dial.
+struct Handshake<'a> {
+    shared: &'a Arc<Shared>,
     endpoint: InstanceId,
     from: Door,
-    relays: &[RelayRef],
-    direct: &[SocketAddr],
-    alpn: &[u8],
-) -> Result<(Connection, Door), DialError> {
-    let id = EndpointId::from_bytes(&endpoint.0)
-        .map_err(|_| DialError::Unreachable("the instance ID is not a valid key".into()))?;
-    let (ours, door) = shared.doors.dialler(from).ok_or(DialError::NoAddress)?;
-    let mut addrs = Vec::new();
-    if !relays.is_empty() {
-        shared.relays.expect(door, id, relays);
-        addrs.push(TransportAddr::Relay(loopback::url()));
+    relays: &'a [RelayRef],
+    direct: &'a [SocketAddr],
+    alpn: &'a [u8],
+    /// Whether it names its [`addressee`].
+    is_named: bool,
+}
+
+impl Handshake<'_> {
+    async fn run(&self) -> Result<(Connection, Door), DialError> {
+        if self.from == Door::Main {
+            tokio::select! {
+                biased;
+                reached = Box::pin(self.attempt()) => return reached,
+                () = Box::pin(self.until_worth_restarting()) => {}
+            }
+        }
+        Box::pin(self.attempt()).await
     }
-    if door == Door::Main {
-        let entries = shared.ports.entries(endpoint);
-        addrs.extend(direct.iter().copied().chain(entries).map(TransportAddr::Ip));
+
+    /// Waits until a new handshake would take a better path than the running one.
+    ///
+    /// A handshake stays on the path that has first answered it, even if only small packets pass there.
+    /// If it ended after all, its connection would hold that path, and iroh's punches on it would no
+    /// longer bring the pair back from the detour.
+    async fn until_worth_restarting(&self) {
+        tokio::select! {
+            () = stranded::make_way(self.shared, self.endpoint, self.direct) => {}
+            () = self.shared.detours.until_direct_path_left(self.endpoint) => {}
+        }
     }
-    if addrs.is_empty() {
-        return Err(DialError::NoAddress);
+
+    async fn attempt(&self) -> Result<(Connection, Door), DialError> {
+        let Self { shared, endpoint, from, relays, direct, alpn, .. } = *self;
+        let id = EndpointId::from_bytes(&endpoint.0)
+            .map_err(|_| DialError::Unreachable("the instance ID is not a valid key".into()))?;
+        let (ours, door) = shared.doors.dialler(from).ok_or(DialError::NoAddress)?;
+
+        let mut addrs = Vec::new();
+        if !relays.is_empty() {
+            shared.relays.expect(door, id, relays);
+            addrs.push(TransportAddr::Relay(loopback::url()));
+        }
+        if door == Door::Main {
+            let entries = shared.ports.entries(endpoint);
+            addrs.extend(direct.iter().copied().chain(entries).map(TransportAddr::Ip));
+        }
+        if addrs.is_empty() {
+            return Err(DialError::NoAddress);
+        }
+
+        let start =
+            ours.connect_with_opts(EndpointAddr::from_parts(id, addrs), alpn, self.options());
+        let started = shared.crowd.place(shared.links.count(), start).await;
+        let handshake = started.map_err(|e| DialError::Unreachable(format!("{e:#}")))?;
+        let connection = match handshake.await {
+            Ok(connection) => connection,
+            Err(error) if addressee::is_wrong_key(&error) => return Err(DialError::OtherKey),
+            Err(error) => return Err(DialError::Unreachable(format!("{error:#}"))),
+        };
+
+        if door == Door::Main {
+            detour::watch(shared, &connection);
+        }
+        Ok((connection, door))
     }
-    let mut options = ConnectOptions::new();
-    if alpn == ALPN_SHARED {
+
+    fn options(&self) -> ConnectOptions {
+        let mut others = Vec::new();
         // Every endpoint takes a plain link. So a peer that cannot share the connection still gets
         // as far as the hello, which tells both sides if their versions differ.
-        options = options.with_additional_alpns(vec![ALPN_MESH.to_vec()]);
+        if self.alpn == ALPN_SHARED {
+            others.push(ALPN_MESH.to_vec());
+        }
+        if self.is_named {
+            others.push(addressee::alpn(self.endpoint));
+        }
+
+        let options = ConnectOptions::new().with_additional_alpns(others);
+        if self.alpn == ALPN_MESH {
+            return options;
+        }
+        options.with_transport_config(self.shared.doors.stream_client.clone())
     }
-    if alpn != ALPN_MESH {
-        options = options.with_transport_config(shared.doors.stream_client.clone());
-    }
-    let start = ours.connect_with_opts(EndpointAddr::from_parts(id, addrs), alpn, options);
-    let started = shared.crowd.place(shared.links.count(), start).await;
-    let handshake = started.map_err(|e| DialError::Unreachable(format!("{e:#}")))?;
-    let connection = handshake.await.map_err(|e| DialError::Unreachable(format!("{e:#}")))?;
-    if door == Door::Main {
-        detour::watch(shared, &connection);
-    }
-    Ok((connection, door))
 }
 
 async fn behind(shared: &Arc<Shared>, relay: &RelayRef) -> Result<(Connection, Door), DialError> {

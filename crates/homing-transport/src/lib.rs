@@ -13,6 +13,7 @@
 
 mod accept;
 mod activity;
+mod addressee;
 mod admission;
 mod batch_socket;
 mod bridges;

@@ -33,6 +33,9 @@ pub const EXPEL_GRACE: Duration = Duration::from_secs(2);
 pub const DIAL_TIMEOUT: Duration = Duration::from_millis(9_500);
 /// The timeout for discovering the key at a socket address.
 pub const WHOIS_TIMEOUT: Duration = Duration::from_secs(3);
+/// How long the other addresses have once the wrong node has answered at one. It delays the news of a
+/// restart, so it covers only a handshake across an ocean.
+pub const WHOIS_STRAGGLERS: Duration = Duration::from_millis(400);
 /// The addresses queried concurrently in one dial.
 pub const WHOIS_ADDRESSES_MAX: usize = 16;
 /// The timeout for fetching a relay's record.

@@ -20,7 +20,7 @@ use tokio::time::timeout;
 use tracing::debug;
 
 use crate::accept::CLOSE_NOT_ADMITTED;
-use crate::activity::{acknowledgements, signs_of_life};
+use crate::activity::acknowledgements;
 use crate::doors::instance_of;
 use crate::early::EarlyWindow;
 use crate::pool::Slot;
@@ -198,7 +198,8 @@ impl Opening<'_> {
     }
 
     /// Waits for `step`, or returns `None` when the caller's patience ends. It fails if the
-    /// connection is silent for a whole `period`, but leaves that open for its other streams.
+    /// peer acknowledges nothing for a whole `period`, but leaves the connection open for its other
+    /// streams.
     async fn wait<F: Future>(
         &self,
         connection: &Connection,
@@ -206,7 +207,7 @@ impl Opening<'_> {
         mut step: Pin<&mut F>,
     ) -> Result<Option<F::Output>, StreamError> {
         loop {
-            let signs = signs_of_life(connection);
+            let before = acknowledgements(connection);
             if let Ok(output) = timeout(period / 5, &mut step).await {
                 return Ok(Some(output));
             }
@@ -215,7 +216,7 @@ impl Opening<'_> {
             if let Ok(output) = timeout(period * 4 / 5, &mut step).await {
                 return Ok(Some(output));
             }
-            if signs_of_life(connection) == signs && !self.is_busy(acknowledged) {
+            if acknowledgements(connection) == before && !self.is_busy(acknowledged) {
                 // In an outage, a new connection would fail too.
                 if self.is_linked() || !self.has_time() {
                     lifetime::retire(self.shared, connection, "it has not answered a stream");

@@ -193,6 +193,9 @@ impl From<DialError> for StreamError {
     fn from(error: DialError) -> Self {
         match error {
             DialError::NoAddress | DialError::Myself => StreamError::NoAddress,
+            DialError::OtherKey => {
+                StreamError::Unreachable("it has restarted, or another node has its address".into())
+            }
             DialError::ClockSkew { .. } => StreamError::Unreachable("a clock is wrong".into()),
             DialError::Unreachable(reason) | DialError::Relay(reason) => {
                 StreamError::Unreachable(reason)

@@ -56,6 +56,8 @@ pub enum DialError {
     Unreachable(String),
     /// There was no address, or none that this node can use.
     NoAddress,
+    /// A node with another key answered: the peer has restarted, or has lost the address.
+    OtherKey,
     /// This node's own endpoint answered.
     Myself,
     /// The relay itself could not be reached or gave no record.

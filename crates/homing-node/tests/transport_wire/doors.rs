@@ -82,6 +82,23 @@ async fn whois_finds_the_node_behind_a_socket_address() {
     assert_eq!(a.outcome(DialId(3)).await.unwrap_err(), "NoAddress");
 }
 
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_duplicate_link_still_carries_what_the_other_side_sends_before_it_closes() {
+    let (mut a, mut b) = (Peer::private(&[]).await, Peer::private(&[]).await);
+    let target = b.target(Door::Main, &[]);
+    let (at_a, at_b) = connect(&mut a, &mut b, 1, target).await;
+
+    a.transport.send(at_a.link, &Message::Bye(ByeReason::Duplicate));
+    a.transport.close_link(at_a.link, ByeReason::Duplicate);
+    assert_eq!(b.message().await, Message::Bye(ByeReason::Duplicate));
+
+    // A busy core may have more to send before it gets to that `Bye`.
+    tokio::time::sleep(Duration::from_millis(100)).await;
+    b.transport.send(at_b.link, &Message::Pong(7));
+    b.transport.close_link(at_b.link, ByeReason::Duplicate);
+    assert_eq!(a.message().await, Message::Pong(7));
+}
+
 #[tokio::test]
 async fn a_taken_port_is_named() {
     let taken = std::net::UdpSocket::bind("127.0.0.1:0").unwrap();

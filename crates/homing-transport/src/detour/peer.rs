@@ -141,7 +141,9 @@ impl Watcher {
         let migrated = self.migrations.review(&open, &Waker::from(self.bell.clone()));
         let former: Vec<_> = self.migrations.former().collect();
         let is_following = self.agreement.sample(now, own, peers_path(&open, &former));
-        if migrated.iter().any(|it| self.could_fall_back_on_relay(it)) {
+        if self.shared.has_working_relay()
+            && migrated.iter().any(|it| self.could_fall_back_on_relay(it))
+        {
             self.begin_short_stay(now);
         }
         if route == Route::Relay && !self.peer.choice.lock().has_alternative() {
@@ -163,7 +165,24 @@ impl Watcher {
             }
             if is_following {
                 debug!(endpoint = %self.endpoint.fmt_short(), ?route, "following the peer to its path");
-                self.shared.detours.punches.moves.notify_one();
+                self.follow_peer();
+            }
+        }
+    }
+
+    /// Makes iroh choose again among the open paths, which it does only when it has got a new one.
+    ///
+    /// A punch finds one if the peer's addresses have come through the relay. Without a relay, they
+    /// cannot reach a connection whose only path is dead. The peer is then asked for a new link.
+    fn follow_peer(&self) {
+        self.shared.detours.punches.moves.notify_one();
+        if self.shared.has_working_relay() {
+            return;
+        }
+
+        for link in self.shared.links.ids_with(instance_of(self.endpoint)) {
+            if self.shared.links.handle(link).is_some_and(|it| it.connection.side().is_server()) {
+                self.shared.emit_soon(Input::LinkMoved { link });
             }
         }
     }

@@ -19,7 +19,7 @@ use iroh::endpoint::{Connection, Path};
 use tokio::time::sleep;
 
 use super::probe;
-use crate::activity::{acknowledgements, signs_of_life};
+use crate::activity::acknowledgements;
 use crate::doors::remote_of;
 use crate::shared::Shared;
 use crate::stream::RESET_REFUSED;
@@ -85,47 +85,53 @@ async fn until_a_link_answers(shared: &Shared, endpoint: InstanceId) {
     }
 }
 
-/// Waits until the endpoint has proven its key at one of `direct`, if no connection leads to any.
+/// Waits until the endpoint has proven its key at one of `direct` to which no connection leads.
 async fn until_another_address_answers(
     shared: &Shared,
     endpoint: InstanceId,
     direct: &[SocketAddr],
 ) {
-    let leads_there =
-        |it: &Connection| in_use::direct_address(it).is_some_and(|used| direct.contains(&used));
-    // A peer that is silent where it is dialled may be overloaded, and is spared a second handshake.
-    let may_have_moved = !shared.streams.connections_with(endpoint).iter().any(leads_there);
-    if !may_have_moved || !whois::ask(direct).await.is_ok_and(|(found, _)| found == endpoint) {
+    let open = shared.streams.connections_with(endpoint);
+    let used: Vec<_> = open.into_iter().filter_map(|it| in_use::direct_address(&it)).collect();
+    let others: Vec<_> = direct.iter().copied().filter(|it| !used.contains(it)).collect();
+
+    // A peer that is silent at an address that it still has may be overloaded, and is spared a second
+    // handshake. If only the route to that address has failed, the relay is the way around it.
+    let is_spared = others.len() < direct.len() && shared.has_working_relay();
+    if is_spared || !whois::finds(endpoint, &others).await {
         pending::<()>().await;
     }
 }
 
-/// The connections with an endpoint at the start of a dial, with their signs of life by ID.
+/// The connections with an endpoint at the start of a dial, with their acknowledgements by ID.
+///
+/// Other packets prove nothing. Those of a host that has moved still arrive from its new address,
+/// while everything for it goes to the old one.
 struct Suspects<'a> {
     shared: &'a Shared,
     endpoint: InstanceId,
-    signs: BTreeMap<usize, u64>,
+    acknowledged: BTreeMap<usize, u64>,
 }
 
 impl<'a> Suspects<'a> {
     fn of(shared: &'a Shared, endpoint: InstanceId) -> Self {
         let open = shared.streams.connections_with(endpoint);
-        let signs = open.iter().map(|it| (it.stable_id(), signs_of_life(it))).collect();
-        Self { shared, endpoint, signs }
+        let acknowledged = open.iter().map(|it| (it.stable_id(), acknowledgements(it))).collect();
+        Self { shared, endpoint, acknowledged }
     }
 
     /// Leaves out those that could answer through a relay, as the link has.
     fn spare_relayed(&mut self) {
         let open = self.shared.streams.connections_with(self.endpoint);
         for connection in open.iter().filter(|it| has_relayed_path(it)) {
-            self.signs.remove(&connection.stable_id());
+            self.acknowledged.remove(&connection.stable_id());
         }
     }
 
     /// Probes those that are still open and silent, and returns them.
     fn probe_silent(&self) -> Vec<Connection> {
         let mut open = self.shared.streams.connections_with(self.endpoint);
-        open.retain(|it| self.signs.get(&it.stable_id()) == Some(&signs_of_life(it)));
+        open.retain(|it| self.acknowledged.get(&it.stable_id()) == Some(&acknowledgements(it)));
         for connection in &open {
             probe(self.shared, connection);
         }

@@ -307,7 +307,14 @@ fn neighbours(_: &mut Notes) -> Result<()> {
 
     let info = one.agent().json(&["info"])?;
     ensure!(!info["health"].to_string().contains("no_relay"), "it is told to get a relay: {info}");
-    Ok(())
+
+    // The public path is still there when the private one fails.
+    let host = &two.caller.machine.host;
+    host.namespace().nft(&format!(
+        "table ip cut {{ chain arrive {{ type filter hook input priority 0; ip saddr {} drop; }}; }}",
+        one.caller.machine.host.address()
+    ))?;
+    wait("the call takes the public path", || one.call("two")).map(drop)
 }
 
 fn open_stand_ins(_: &mut Notes) -> Result<()> {

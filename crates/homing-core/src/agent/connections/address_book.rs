@@ -109,6 +109,16 @@ impl AddressBook {
         entry.loopback = loopback;
     }
 
+    /// Forgets an address that another node has now. The only one stays, as the peer may get it back.
+    pub(super) fn strike_out(&mut self, peer: NodeId, address: SocketAddr) {
+        let has_others = self.all(peer).iter().any(|other| *other != address);
+        if has_others && let Some(entry) = self.entries.get_mut(&peer) {
+            entry.announced.retain(|other| *other != address);
+            entry.reported.retain(|other| *other != address);
+            entry.observed.take_if(|other| *other == address);
+        }
+    }
+
     /// Forgets a peer, and returns whether it was known.
     pub(crate) fn forget(&mut self, peer: NodeId) -> bool {
         self.entries.remove(&peer).is_some()
@@ -161,6 +171,18 @@ mod tests {
         assert!(!book.is_news(PEER, &[at(1)]) && book.is_news(PEER, &[at(2)]));
         book.report(PEER, &[at(2)], None);
         assert_eq!((book.all(PEER), book.of_run(PEER)), (vec![at(2), at(1)], vec![at(1)]));
+    }
+
+    #[test]
+    fn an_address_that_another_node_has_is_forgotten_unless_it_is_the_only_one() {
+        let mut book = AddressBook::default();
+        book.announce(PEER, &[at(1)], None, None);
+        book.strike_out(PEER, at(1));
+        assert_eq!(book.all(PEER), [at(1)]);
+
+        book.report(PEER, &[at(2)], None);
+        book.strike_out(PEER, at(1));
+        assert_eq!(book.all(PEER), [at(2)]);
     }
 
     #[test]

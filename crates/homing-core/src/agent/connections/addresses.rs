@@ -9,7 +9,7 @@ use super::address_book::AddressBook;
 use crate::agent::context::Context;
 use crate::agent::locality;
 use crate::agent::protocols::fleets;
-use crate::io::Write;
+use crate::io::{DialId, LinkId, Write};
 
 impl Context<'_, Connections> {
     /// Takes the addresses that a peer has sent for its main door.
@@ -48,6 +48,18 @@ impl Context<'_, Connections> {
         if is_member && !direct.is_empty() && !self.connections.links.carries(peer) {
             let loopback = locality::loopback_for(self, peer, None, direct);
             self.change_addresses(peer, |book| book.report(peer, direct, loopback));
+        }
+    }
+
+    /// Forgets an address at which another node has answered. A dial of several addresses takes the
+    /// first answer, so that node could otherwise hide the peer for good.
+    pub(super) fn note_answer(&mut self, link: LinkId, dial: DialId, answered: NodeId) {
+        if let Some(meant) = self.dialer.peer_of(dial)
+            && meant != answered
+            && let Some(address) =
+                self.connections.links.link(link).and_then(|it| it.dial_back.theirs)
+        {
+            self.change_addresses(meant, |book| book.strike_out(meant, address));
         }
     }
 

@@ -211,6 +211,7 @@ impl Context<'_, Connections> {
         self.own().last_seen.insert(peer, now.wall);
         self.counters().links_proven += 1;
         if let Some(dial) = dial {
+            self.note_answer(id, dial, peer);
             self.emit(Change::DialSucceeded { dial, peer });
         }
         debug!(peer = %peer.fmt_short(), link = id.0, "link proven");

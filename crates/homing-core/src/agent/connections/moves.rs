@@ -17,7 +17,7 @@ use crate::links::redial::Goal;
 use crate::message::{ByeReason, Message};
 
 impl Context<'_, Connections> {
-    /// Asks the peer of a link that has migrated to dial another.
+    /// Asks the peer to dial another link, so that the transport takes up its present address.
     pub(crate) fn on_peer_moved(&mut self, id: LinkId) {
         let Some(link) = self.link_mut(id) else { return };
 
