@@ -359,6 +359,20 @@ impl Router {
     pub fn rebind(&mut self) -> Result<()> {
         self.uplink.readdress()
     }
+
+    /// Exchanges the external addresses of two routers on one segment. The others there notice that
+    /// once they [forget their neighbours](Self::forget_neighbours).
+    pub fn swap_addresses(&mut self, other: &mut Self) -> Result<()> {
+        self.uplink.replace_address(other.wan())?;
+        other.uplink.replace_address(self.wan())?;
+        std::mem::swap(&mut self.uplink.address, &mut other.uplink.address);
+        Ok(())
+    }
+
+    /// Empties the router's ARP cache.
+    pub fn forget_neighbours(&self) -> Result<()> {
+        self.uplink.namespace.ip("neighbour flush all")
+    }
 }
 
 impl Host {

@@ -58,7 +58,7 @@ pub(crate) enum Change {
     /// A DHT-only link became an ordinary one.
     LinkPromoted { link: LinkId, peer: NodeId },
     /// An authenticated link closed.
-    LinkDown { link: LinkId, peer: NodeId, was_stable: bool, was_last: bool },
+    LinkDown { link: LinkId, peer: NodeId, was_stable: bool, was_last: bool, had_bye: bool },
     /// The main door, preferred link or membership of a peer may have changed.
     PeerChanged(NodeId),
     /// A link to the peer was probed, began or ceased to be suspect, or changed its kind of path.

@@ -1,7 +1,8 @@
 //! The table in `docs/reference/paths.md`: a fleet's calls and removals after every change of address.
 //!
 //! Each cell has a fleet of its own, whose five members are on five networks. They have an open UDP
-//! port, as in a cloud, except for one that is to get a new port from its home router.
+//! port, as in a cloud, except for one that is to get a new port from its home router. The callee is a
+//! guest, and so never a stand-in, which would have links with all the others.
 
 use std::net::Ipv4Addr;
 use std::thread;
@@ -63,6 +64,8 @@ enum Event {
     Replaced(Role),
     /// It boots before its router.
     LateRouter(Role),
+    /// The callee and a bystander get each other's public address.
+    Swap,
     AllNewAddresses,
 }
 
@@ -92,7 +95,7 @@ impl Event {
             | Self::NewNatPort(role)
             | Self::Replaced(role)
             | Self::LateRouter(role) => Some(role),
-            Self::AllNewAddresses => None,
+            Self::Swap | Self::AllNewAddresses => None,
         }
     }
 }
@@ -101,6 +104,7 @@ fn column(notes: &mut Notes, setup: Setup) -> Result<()> {
     let kinds = [Event::NewAddress, Event::NewNatPort, Event::Replaced, Event::LateRouter];
     let victims = [Role::Caller, Role::Callee, Role::Founder];
     let mut events: Vec<_> = kinds.into_iter().flat_map(|kind| victims.map(kind)).collect();
+    events.push(Event::Swap);
 
     // Without the relay or a DNS name, nothing could tell any member where another one is.
     if setup != Setup::RelayDown {
@@ -125,12 +129,18 @@ fn cell(notes: &mut Notes, setup: Setup, event: Event) -> Result<()> {
     let mut fleet = Fleet::start(setup, event)?;
     let callee = if event.victim() == Some(Role::Founder) { Role::Founder } else { Role::Callee };
 
+    // A connection that began through the relay can send there for another 30 s when its caller
+    // moves, which is a documented limit. So this caller's connection begins in the outage.
+    if setup == Setup::RelayDown && event.victim() == Some(Role::Caller) {
+        fleet.kill_relay()?;
+    }
+
     // Links and stream connections exist before the event, and so can go stale.
     for role in [Role::Caller, Role::Leaver] {
         wait("the first call succeeds", || fleet.call(role, callee))?;
     }
     if setup == Setup::RelayDown {
-        fleet.relay.as_mut().context("a relay")?.0.kill();
+        fleet.kill_relay()?;
     }
 
     fleet.undergo(event)?;
@@ -200,20 +210,22 @@ impl Fleet {
         founder.start(&relays, &EXPOSE_WEB)?;
         founder.json(&["fleet", "create", "lab"])?;
 
-        let token = fleet.invite()?;
-        for member in &mut fleet.members[1..] {
-            member.join(&token)?;
+        let token = fleet.invite(&[])?;
+        let for_guests = fleet.invite(&["--expires", "1d"])?;
+        for role in &ROLES[1..] {
+            let token = if *role == Role::Callee { &for_guests } else { &token };
+            fleet.members[*role as usize].join(token)?;
         }
         fleet.until_settled()?;
 
         // This one leads to the stand-ins too.
-        fleet.token = fleet.invite()?;
+        fleet.token = fleet.invite(&[])?;
         Ok(fleet)
     }
 
-    fn invite(&self) -> Result<String> {
+    fn invite(&self, flags: &[&str]) -> Result<String> {
         let entry = format!("{NAME}:{PORT}");
-        let mut arguments = vec!["fleet", "invite", "lab"];
+        let mut arguments = [&["fleet", "invite", "lab"], flags].concat();
         if self.relay.is_none() {
             arguments.extend(["--peer", &entry]);
         }
@@ -228,7 +240,7 @@ impl Fleet {
                 if self.relay.is_some() {
                     let status = member.agent().json(&["status"])?;
                     let stand_ins = status["stand_ins"].as_array().map_or(0, Vec::len);
-                    ensure!(stand_ins == ROLES.len(), "{status}");
+                    ensure!(stand_ins == ROLES.len() - 1, "{status}");
                 } else if member.is_open {
                     let info = member.agent().json(&["info"])?;
                     ensure!(info["direct"][0] == format!("{}:{PORT}", member.public()), "{info}");
@@ -236,6 +248,11 @@ impl Fleet {
                 Ok(())
             })?;
         }
+        Ok(())
+    }
+
+    fn kill_relay(&mut self) -> Result<()> {
+        self.relay.as_mut().context("a relay")?.0.kill();
         Ok(())
     }
 
@@ -263,11 +280,26 @@ impl Fleet {
             Event::NewNatPort(role) => self.member(role).router().flush(),
             Event::Replaced(role) => self.replace(role),
             Event::LateRouter(role) => self.members[role as usize].boot_before_router(),
+            Event::Swap => self.swap(Role::Callee, Role::Entry),
             Event::AllNewAddresses => {
                 self.members.iter_mut().try_for_each(Member::get_new_address)?;
                 self.point_name_at_entry()
             }
         }
+    }
+
+    fn swap(&mut self, one: Role, other: Role) -> Result<()> {
+        let [one, other] = self.members.get_disjoint_mut([one as usize, other as usize])?;
+        one.caller.machine.routers[0].swap_addresses(&mut other.caller.machine.routers[0])?;
+        for member in [one, other] {
+            member.router().open_port(&member.caller.machine.host, PORT)?;
+        }
+
+        if let Some((_, host)) = &self.relay {
+            host.namespace().ip("neighbour flush all")?;
+        }
+        self.members.iter().try_for_each(|member| member.router().forget_neighbours())?;
+        self.point_name_at_entry()
     }
 
     fn replace(&mut self, role: Role) -> Result<()> {

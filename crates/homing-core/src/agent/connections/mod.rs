@@ -288,7 +288,13 @@ impl Context<'_, Connections> {
         }
         let was_stable =
             now.mono.since(proven.at) >= LINK_STABLE && bye != Some(ByeReason::Stopping);
-        self.emit(Change::LinkDown { link: id, peer, was_stable, was_last });
+        self.emit(Change::LinkDown {
+            link: id,
+            peer,
+            was_stable,
+            was_last,
+            had_bye: bye.is_some(),
+        });
         if was_last && self.is_related(peer) {
             let at = self.connections.last_seen.get(&peer).copied().unwrap_or(now.wall);
             if !self.fleets.is_visitor(peer) {

@@ -186,8 +186,10 @@ impl Part for Context<'_, FleetState> {
                 self.own().unsettled.insert(*peer);
                 self.own().machine.touch_replica(*peer);
                 self.review_soon(*peer);
-                if matches!(change, Change::LinkUp { .. }) {
-                    self.look_up_grantee(*peer);
+                match change {
+                    Change::LinkUp { .. } => self.look_up_grantee(*peer),
+                    Change::LinkDown { .. } => self.note_lost_caller(*peer),
+                    _ => {}
                 }
             }
             Change::LinkPromoted { peer, .. } => {

@@ -7,6 +7,7 @@
 //! | has a call that the relay leaves waiting | after a second |
 //! | has started, woken or moved, or has a notice to pass on | at once |
 //! | works with other members, who could be removed | once a restart of the relay would be over: 4 s in a small fleet |
+//! | has lost a member and has no link left, so that it may have moved | at once |
 //! | is called by a member, although it has reached no stand-in | at once |
 //! | is idle | after a minute or two |
 //!
@@ -48,6 +49,8 @@ pub(super) struct StandIns {
     questions: Deadlines<NodeId>,
     /// Since when this run has been awake at its present addresses.
     settled_at: Wall,
+    /// When a link with a member last ended without a word.
+    member_lost_at: Option<Wall>,
     /// What the transport has been told.
     crowd: u32,
 }
@@ -221,6 +224,7 @@ impl Context<'_, FleetState> {
                 self.forget_failed_rounds(|rounds| rounds.was_cut_off);
                 self.on_first_link(*peer);
             }
+            Change::LinkDown { peer, was_last: true, had_bye: false, .. } => self.on_lost(*peer),
             // The caller may have been removed since a stand-in was last tried.
             Change::StreamPermitted { .. }
                 if self.fleets.stand_ins.rounds.values().any(|it| it.failed > 0) =>
@@ -229,6 +233,26 @@ impl Context<'_, FleetState> {
             }
             Change::PeerNeeded(peer) | Change::GoalChanged(peer) => self.plan_question(*peer),
             _ => {}
+        }
+    }
+
+    /// Turns to the stand-ins if this member has heard from nobody since it lost another one.
+    ///
+    /// A new address at its NAT looks just like that, and an absent relay cannot tell it of one. Its
+    /// callers will not find it until it has spoken to a stand-in. Losing only the relay starts nothing.
+    fn on_lost(&mut self, peer: NodeId) {
+        if self.access(self.now, peer).is_member() {
+            self.own().stand_ins.member_lost_at = Some(self.now.wall);
+        }
+
+        // The relay's link may be the last to be given up.
+        let links = &self.connections.links;
+        let is_cut_off = !links.peers().any(|other| links.carries(other));
+        if is_cut_off
+            && let Some(lost_at) = self.fleets.stand_ins.member_lost_at
+            && self.connections.last_seen.get(&peer).is_some_and(|seen_at| *seen_at <= lost_at)
+        {
+            self.note_news();
         }
     }
 
@@ -417,7 +441,7 @@ impl Context<'_, FleetState> {
 
     /// Leaves this member's addresses with its relays, and with the stand-ins in their place.
     fn deposit_addresses(&mut self, id: FleetId, stand_ins: &[NodeId]) {
-        let direct = self.shown_addresses();
+        let direct = self.shown_addresses(stand_ins);
         let is_open = instance::is_open(self) && !direct.is_empty();
         let machine = &self.fleets.machine;
 
@@ -427,14 +451,14 @@ impl Context<'_, FleetState> {
         let members = members.filter(|peer| machine.is_valid_member(self.now, id, *peer));
 
         let holders = relays(self, id).chain(stand_ins.iter().copied()).chain(members);
-        let due = holders.filter(|it| machine.needs_deposit(self.now, *it, id, direct, is_open));
+        let due = holders.filter(|it| machine.needs_deposit(self.now, *it, id, &direct, is_open));
         let due: Vec<NodeId> = due.filter(|_| self.is_active()).collect();
         if due.is_empty() {
             return;
         }
 
         let since = self.fleets.stand_ins.settled_at;
-        let own = Addresses { direct: direct.to_vec(), since, is_open: is_open.then_some(true) };
+        let own = Addresses { direct, since, is_open: is_open.then_some(true) };
         for holder in due {
             self.own().machine.deposit(holder, id, own.clone());
         }
@@ -442,12 +466,27 @@ impl Context<'_, FleetState> {
 
     /// A job that offers nothing is not worth remembering. A member that has shut out a peer shows
     /// nothing either, because its relay cannot know that. Both still learn where the stand-ins are.
-    fn shown_addresses(&self) -> &[SocketAddr] {
-        let direct = own_addresses(self);
+    fn shown_addresses(&self, stand_ins: &[NodeId]) -> Vec<SocketAddr> {
         let offers_nothing = self.instance.own.record().is_none_or(|it| it.services.is_empty());
         let is_hidden = (offers_nothing && self.fleets.machine.is_ephemeral(self.me))
             || !self.fleets.excluded.is_empty();
-        if is_hidden { &[] } else { &direct[..direct.len().min(DIRECT_ADDRESSES_MAX)] }
+        if is_hidden {
+            return Vec::new();
+        }
+
+        let direct = self.address_seen_by(stand_ins).into_iter();
+        direct.chain(own_addresses(self).iter().copied()).take(DIRECT_ADDRESSES_MAX).collect()
+    }
+
+    /// Returns the public address at which the stand-ins have last seen this member, if it has got that
+    /// since its relay could tell it.
+    fn address_seen_by(&self, stand_ins: &[NodeId]) -> Option<SocketAddr> {
+        let links = stand_ins.iter().flat_map(|peer| self.connections.links.of(*peer));
+        let sightings = links.filter_map(|link| Some((link.id, link.dial_back.ours?)));
+        let (_, seen) = sightings.filter(|(_, seen)| is_public(seen.ip())).max()?;
+
+        let is_known = own_addresses(self).iter().any(|own| own.ip() == seen.ip());
+        (!is_known).then_some(seen)
     }
 
     fn is_sought(&self, peer: NodeId) -> bool {

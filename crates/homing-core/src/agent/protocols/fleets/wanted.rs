@@ -6,6 +6,7 @@ use homing_types::NodeId;
 
 use super::FleetState;
 use super::lookups::awaits_seed;
+use super::stand_ins::is_stranded;
 use crate::agent::change::Change;
 use crate::agent::context::Context;
 use crate::agent::state::State;
@@ -17,7 +18,8 @@ use crate::links::redial::Goal;
 pub(super) struct Wanted {
     /// The counters of this agent's applications, and its successors on the ring.
     standing: BTreeSet<NodeId>,
-    /// The callers whose streams were open when this host last moved, slept or changed its relays.
+    /// The callers whose streams were open when this host last moved, slept or changed its relays,
+    /// or may have moved without knowing.
     interrupted: BTreeSet<NodeId>,
 }
 
@@ -51,9 +53,24 @@ impl Context<'_, FleetState> {
     /// Has the callers with streams redialled, because only this side knows when its outage ends.
     pub(super) fn note_interruption(&mut self) {
         for peer in self.fleets.in_use.clone() {
-            if !self.fleets.is_visitor(peer) && self.own().wanted.interrupted.insert(peer) {
-                self.emit(Change::NeedChanged(peer));
-            }
+            self.redial_caller(peer);
+        }
+    }
+
+    /// Has a caller redialled that was lost while the relay is away.
+    ///
+    /// A host learns of a new address at its NAT from the relay. Without that, a lost caller is its
+    /// only sign of one, and the caller's own dials go to the old address.
+    pub(super) fn note_lost_caller(&mut self, peer: NodeId) {
+        let is_lost = self.fleets.has_streams(peer) && !self.connections.links.is_connected(peer);
+        if is_lost && is_stranded(self, peer) {
+            self.redial_caller(peer);
+        }
+    }
+
+    fn redial_caller(&mut self, peer: NodeId) {
+        if !self.fleets.is_visitor(peer) && self.own().wanted.interrupted.insert(peer) {
+            self.emit(Change::NeedChanged(peer));
         }
     }
 
@@ -64,6 +81,8 @@ impl Context<'_, FleetState> {
         self.own().wanted.interrupted.retain(|peer| peers.contains(peer));
         self.own().in_use = peers;
         for peer in changed {
+            // The shell reports a stream after a few seconds, so its link may be gone already.
+            self.note_lost_caller(peer);
             self.emit(Change::NeedChanged(peer));
         }
     }

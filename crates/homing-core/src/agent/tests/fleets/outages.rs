@@ -276,6 +276,32 @@ fn so_does_one_whose_rounds_have_failed_while_its_network_was_down() {
 }
 
 #[test]
+fn a_host_redials_a_lost_caller_because_no_relay_would_tell_it_of_a_new_address() {
+    let mut fleet = Fleet::unacquainted(FEW);
+    fleet.lose_only_relay();
+    fleet.open_stream(14);
+    fleet.command(DB, in_use(&[id(14)])).unwrap();
+    fleet.world.run_for(secs(3));
+
+    fleet.world.kill(14);
+    fleet.world.log.clear();
+    fleet.world.run_for(secs(4));
+    assert!(fleet.dials_by(|n| n == DB) > 0);
+}
+
+#[test]
+fn a_member_that_has_lost_its_last_link_does_not_wait_to_try_the_stand_ins() {
+    let mut fleet = Fleet::unacquainted(FEW);
+    fleet.lose_only_relay();
+    fleet.world.run_for(2 * STAND_IN_IDLE.first);
+    let stand_in = STAND_INS.into_iter().find(|n| fleet.world.links(14, *n) > 0).unwrap();
+
+    fleet.world.kill(stand_in);
+    fleet.world.run_for(secs(10));
+    assert!(STAND_INS.iter().any(|n| *n != stand_in && fleet.world.links(14, *n) > 0));
+}
+
+#[test]
 fn a_new_host_finds_the_stand_ins_through_its_token() {
     let mut fleet = Fleet::unacquainted(FEW);
     fleet.world.start(ADMIN, member(ADMIN, 90));
