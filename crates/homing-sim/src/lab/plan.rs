@@ -359,7 +359,7 @@ impl Requirements {
                 "Churn: with a median lifetime of {lifetime}, {percent:.digits$} % of the fleet \
                  leaves per hour ({leaving:.0} of {agents} agents)."
             ),
-            format!("Discovery without a fleet: use the DHT in {strategy} mode, because {why}."),
+            format!("Discovery without a relay: use the DHT in {strategy} mode, because {why}."),
             format!("Content: {content}."),
             format!("Audit: {audit}."),
             format!(
@@ -381,8 +381,8 @@ impl Requirements {
                      Run homing lab compare with more seeds to measure them.";
         let network = "The trials assume 80 ms round trips and no NATs, packet loss or malicious \
                        nodes. Use homing lab simulate to model your own network.";
-        let members = "The trials, scores and settings are about agents without a fleet. To simulate \
-                       members, run homing lab fleet.";
+        let members = "The trials, scores and settings are about agents that use the DHT. To simulate \
+                       a fleet with relays, run homing lab fleet.";
         let size = expected.extrapolated.then_some(size);
         size.into_iter().chain([members, rates, network].map(str::to_owned)).collect()
     }
@@ -450,9 +450,9 @@ impl Advice {
         let references = if self.wish.content { ", keep references on peers" } else { "" };
         let audit = if self.wish.audit { ", enable the audit log" } else { "" };
         format!(
-            "As members of a fleet, the agents need {} and no DHT settings: a lookup is one round \
+            "In a fleet with relays, the agents need {} and no DHT settings: a lookup is one round \
              trip to a relay.\n\
-             Without a fleet, run the DHT in {} mode (k = {}, α = {}){references}{audit}. Expect \
+             Otherwise, run the DHT in {} mode (k = {}, α = {}){references}{audit}. Expect \
              under {:.2} % failed lookups and {:.0} B/s of upkeep per agent. {}",
             self.in_fleet.phrase(),
             self.settings.mode,
@@ -474,7 +474,7 @@ impl Advice {
             self.wish.lifetime,
             100.0 * self.turnover_per_hour
         );
-        text.push_str("# for agents without a fleet; members leave the DHT to their relays\n");
+        text.push_str("# for agents that use the DHT; a fleet with relays leaves it to them\n");
         let (done, all) = self.trials;
         if done < all {
             let _ = writeln!(text, "# only {done} of {all} trials finished");
