@@ -1,5 +1,5 @@
 //! Replays attacks that succeed against the closest comparable system. Those that need gossip or
-//! the DHT are in the simulator; `SECURITY.md` lists them all.
+//! the DHT are in the simulator; `docs/reference/security.md` lists them all.
 
 use homing_registry::http::{AddressRange, Rate, Settings};
 use homing_registry::proof::OwnerProof;
