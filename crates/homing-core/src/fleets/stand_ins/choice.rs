@@ -87,7 +87,13 @@ pub(super) fn rank(mut candidates: Vec<Candidate>) -> impl Iterator<Item = NodeI
     for candidate in &candidates {
         *sizes.entry(candidate.network).or_default() += 1;
     }
-    sizes.insert(Network::Open, candidates.len());
+
+    // Open members serve everyone, so public hosts need no places of their own. Most of those have only
+    // not been tested yet. Each would lose its place when it passed the test, and the whole fleet would
+    // be told of the next one. Test: `the_tests_of_public_hosts_change_no_stand_in`.
+    if sizes.insert(Network::Open, candidates.len()).is_some() {
+        sizes.insert(Network::Internet, 0);
+    }
 
     // The n-th of a network would serve an n-th of its members.
     let mut ranks = BTreeMap::<Network, usize>::new();
@@ -130,6 +136,15 @@ mod tests {
         // A site goes on working when its uplink fails.
         let site = (1..41).map(|n| at(1, n));
         assert_eq!(chosen(site.chain((41..46).map(open)).collect()), [1, 2, 41, 42, 43].map(node));
+    }
+
+    #[test]
+    fn the_tests_of_public_hosts_change_no_stand_in() {
+        for tested in 5..=40 {
+            let network = |n| if n < tested { Network::Open } else { Network::Internet };
+            let all = (0..40).map(|n| Candidate { network: network(n), ..at(n, n) });
+            assert_eq!(choose(all.collect(), [].into_iter()), [0, 1, 2, 3, 4].map(node));
+        }
     }
 
     #[test]
