@@ -29,6 +29,13 @@ type AddFleetRelay struct {
 	Relay string `json:"relay"`
 	// Whether to add the relay without checking that it answers.
 	NoCheck bool `json:"no_check,omitzero"`
+	// Whether only to work out the change. The result's plan says what it would do.
+	DryRun bool `json:"dry_run,omitzero"`
+	// The basis of a plan that was reviewed. If the state has moved on since, the change fails
+	// with stale_sequence.
+	Basis string `json:"basis,omitzero"`
+	// Whether to consent to what the plan undoes. Otherwise that fails with would_undo.
+	Force bool `json:"force,omitzero"`
 }
 
 // AddPeerRequest is the request body of POST /v1/peers.
@@ -149,7 +156,12 @@ type Error struct {
 type ApplyUpdate struct {
 	// Changes that were signed elsewhere.
 	Update string `json:"update"`
-	// Whether to apply them even if that undoes something; see POST /v1/fleets/check.
+	// Whether only to work out the change. The result's plan says what it would do.
+	DryRun bool `json:"dry_run,omitzero"`
+	// The basis of a plan that was reviewed. If the state has moved on since, the change fails
+	// with stale_sequence.
+	Basis string `json:"basis,omitzero"`
+	// Whether to consent to what the plan undoes. Otherwise that fails with would_undo.
 	Force bool `json:"force,omitzero"`
 }
 
@@ -172,6 +184,13 @@ type ApproveRequest struct {
 	// The terms.id of the request that was reviewed. If another is pending, the approval fails
 	// with stale_sequence. Without it, whatever is pending is approved.
 	Terms string `json:"terms,omitzero"`
+	// Whether only to work out the change. The result's plan says what it would do.
+	DryRun bool `json:"dry_run,omitzero"`
+	// The basis of a plan that was reviewed. If the state has moved on since, the change fails
+	// with stale_sequence.
+	Basis string `json:"basis,omitzero"`
+	// Whether to consent to what the plan undoes. Otherwise that fails with would_undo.
+	Force bool `json:"force,omitzero"`
 }
 
 // Asked is a registry that was asked.
@@ -197,6 +216,13 @@ type AssignMember struct {
 	Name string `json:"name,omitzero"`
 	// The tags that replace its present ones.
 	Tags []string `json:"tags,omitzero"`
+	// Whether only to work out the change. The result's plan says what it would do.
+	DryRun bool `json:"dry_run,omitzero"`
+	// The basis of a plan that was reviewed. If the state has moved on since, the change fails
+	// with stale_sequence.
+	Basis string `json:"basis,omitzero"`
+	// Whether to consent to what the plan undoes. Otherwise that fails with would_undo.
+	Force bool `json:"force,omitzero"`
 }
 
 // AttestPeerRequest is the request body of POST /v1/attestation/check.
@@ -515,8 +541,15 @@ type Claims struct {
 type CloseInvitation struct {
 	// The fleet's name or ID.
 	Fleet string `json:"fleet,omitzero"`
-	// The invitation's ID or token.
+	// The invitation's ID, label or token.
 	Invitation string `json:"invitation"`
+	// Whether only to work out the change. The result's plan says what it would do.
+	DryRun bool `json:"dry_run,omitzero"`
+	// The basis of a plan that was reviewed. If the state has moved on since, the change fails
+	// with stale_sequence.
+	Basis string `json:"basis,omitzero"`
+	// Whether to consent to what the plan undoes. Otherwise that fails with would_undo.
+	Force bool `json:"force,omitzero"`
 }
 
 // CompactFleet is the request body of POST /v1/fleets/compact.
@@ -526,7 +559,12 @@ type CompactFleet struct {
 	// Forgets the removals and revocations that are older than this, and ends the invitations and
 	// confirmations of that age. It requires force.
 	ForgetBeforeS uint64 `json:"forget_before_s,omitzero"`
-	// Whether to accept what forget_before_s ends. Without it, the error says what that is.
+	// Whether only to work out the change. The result's plan says what it would do.
+	DryRun bool `json:"dry_run,omitzero"`
+	// The basis of a plan that was reviewed. If the state has moved on since, the change fails
+	// with stale_sequence.
+	Basis string `json:"basis,omitzero"`
+	// Whether to consent to what the plan undoes. Otherwise that fails with would_undo.
 	Force bool `json:"force,omitzero"`
 }
 
@@ -596,6 +634,13 @@ type CreateFleet struct {
 	Name string `json:"name"`
 	// The initial policy, as TOML; by default all members can reach each other.
 	Policy string `json:"policy,omitzero"`
+	// Whether only to work out the change. The result's plan says what it would do.
+	DryRun bool `json:"dry_run,omitzero"`
+	// The basis of a plan that was reviewed. If the state has moved on since, the change fails
+	// with stale_sequence.
+	Basis string `json:"basis,omitzero"`
+	// Whether to consent to what the plan undoes. Otherwise that fails with would_undo.
+	Force bool `json:"force,omitzero"`
 }
 
 // DHTBrief is the one-line DHT summary in homing info.
@@ -830,6 +875,8 @@ type Doctor struct {
 type Done struct {
 	// Whether anything changed.
 	Changed bool `json:"changed"`
+	// What the request does, or would do in a dry run.
+	Plan *Plan `json:"plan,omitzero"`
 }
 
 // DrainRequest is the body of POST /v1/drain.
@@ -859,6 +906,10 @@ type DrainStatus struct {
 	GraceMs uint64 `json:"grace_ms"`
 	// Up to 100 pieces of the work that is unfinished or was cut.
 	Work []Work `json:"work"`
+	// The open connections without a running request that a stop closes, such as a database's.
+	Idle uint64 `json:"idle"`
+	// Up to 100 of them.
+	IdleConnections []Work `json:"idle_connections"`
 	// The messages that were left in the outbox when the daemon stopped.
 	Undelivered uint64 `json:"undelivered"`
 	// Up to 100 of their recipients.
@@ -871,6 +922,13 @@ type EndShare struct {
 	Share string `json:"share"`
 	// Selects among the services of a borrower.
 	Service string `json:"service,omitzero"`
+	// Whether only to work out the change. The result's plan says what it would do.
+	DryRun bool `json:"dry_run,omitzero"`
+	// The basis of a plan that was reviewed. If the state has moved on since, the change fails
+	// with stale_sequence.
+	Basis string `json:"basis,omitzero"`
+	// Whether to consent to what the plan undoes. Otherwise that fails with would_undo.
+	Force bool `json:"force,omitzero"`
 }
 
 // Event is a change that a user or operator would notice.
@@ -952,6 +1010,10 @@ type ExposeRequest struct {
 	ScopedTaskLists bool `json:"scoped_task_lists,omitzero"`
 	// The path and query of the server's A2A card, with which the well-known path is answered.
 	CardPath string `json:"card_path,omitzero"`
+	// A path of the server, such as /healthz. The service is down unless GET succeeds there.
+	HealthPath string `json:"health_path,omitzero"`
+	// The seconds after which either end closes a stream whose other host is silent, 2 to 120.
+	PeerTimeoutS int `json:"peer_timeout_s,omitzero"`
 	// The absolute path of a file with Name: value lines, which are added to each request.
 	HeaderFile string `json:"header_file,omitzero"`
 	// Whether those headers may go unencrypted to another host of the local network.
@@ -973,10 +1035,21 @@ type ExposeRequest struct {
 	Protocol string `json:"protocol,omitzero"`
 	// The evidence that callers must present. unset keeps the requirement; none removes it.
 	Require string `json:"require,omitzero"`
-	// Whether it takes the place of a different service of that name, whose streams are closed.
+	// Whether it changes the service of that name, whose streams are closed. The options that it
+	// does not set stay as they are.
 	Replace bool `json:"replace,omitzero"`
-	// Whether it comes from homing up --expose, so that --expose '' removes it.
+	// The options to take away, such as sticky, or one item of a list, such as env=API_KEY. It
+	// implies replace.
+	Drop []string `json:"drop,omitzero"`
+	// Whether it comes from homing up --expose, which states the whole service.
 	FromFlag bool `json:"from_flag,omitzero"`
+	// Whether only to work out the change. The result's plan says what it would do.
+	DryRun bool `json:"dry_run,omitzero"`
+	// The basis of a plan that was reviewed. If the state has moved on since, the change fails
+	// with stale_sequence.
+	Basis string `json:"basis,omitzero"`
+	// Whether to consent to what the plan undoes. Otherwise that fails with would_undo.
+	Force bool `json:"force,omitzero"`
 }
 
 // Exposed is the result of exposing a service.
@@ -989,6 +1062,8 @@ type Exposed struct {
 	Withheld []string `json:"withheld,omitzero"`
 	// The service.
 	Service ServiceView `json:"service"`
+	// What the request does, or would do in a dry run.
+	Plan *Plan `json:"plan,omitzero"`
 }
 
 // ExtendInvitation is the request body of POST /v1/fleets/extend, which needs exactly one of
@@ -996,7 +1071,7 @@ type Exposed struct {
 type ExtendInvitation struct {
 	// The fleet's name or ID.
 	Fleet string `json:"fleet,omitzero"`
-	// The invitation's ID or token.
+	// The invitation's ID, label or token.
 	Invitation string `json:"invitation"`
 	// How long from now the invitation lasts.
 	LifetimeS uint64 `json:"lifetime_s,omitzero"`
@@ -1004,6 +1079,13 @@ type ExtendInvitation struct {
 	WindowS uint64 `json:"window_s,omitzero"`
 	// Whether the invitation lasts until it is closed or revoked.
 	NeverExpires bool `json:"never_expires,omitzero"`
+	// Whether only to work out the change. The result's plan says what it would do.
+	DryRun bool `json:"dry_run,omitzero"`
+	// The basis of a plan that was reviewed. If the state has moved on since, the change fails
+	// with stale_sequence.
+	Basis string `json:"basis,omitzero"`
+	// Whether to consent to what the plan undoes. Otherwise that fails with would_undo.
+	Force bool `json:"force,omitzero"`
 }
 
 // ExtendShare is the request body of POST /v1/shares/extend.
@@ -1014,6 +1096,13 @@ type ExtendShare struct {
 	Service string `json:"service,omitzero"`
 	// How long it lasts from now.
 	LifetimeS uint64 `json:"lifetime_s"`
+	// Whether only to work out the change. The result's plan says what it would do.
+	DryRun bool `json:"dry_run,omitzero"`
+	// The basis of a plan that was reviewed. If the state has moved on since, the change fails
+	// with stale_sequence.
+	Basis string `json:"basis,omitzero"`
+	// Whether to consent to what the plan undoes. Otherwise that fails with would_undo.
+	Force bool `json:"force,omitzero"`
 }
 
 // ExtendedInvitation is the response to POST /v1/fleets/extend.
@@ -1032,6 +1121,8 @@ type ExtendedInvitation struct {
 	Uses *int `json:"uses,omitzero"`
 	// Whether all new members are ephemeral.
 	Ephemeral bool `json:"ephemeral"`
+	// The name that its signer has given it.
+	Label string `json:"label,omitzero"`
 	// Whether expires only ends joining, and confirmed members stay until they are removed.
 	Lasting bool `json:"lasting"`
 	// The token with the new date, for hosts that have not joined; unset unless one was given.
@@ -1141,6 +1232,10 @@ type Fleet struct {
 	// What members can reach here. Only joining or creating a fleet reports it, and only once the
 	// policy is known.
 	Opens []Opening `json:"opens,omitzero"`
+	// Whether this request changed anything. Only joining or creating a fleet reports it.
+	Changed *bool `json:"changed,omitzero"`
+	// What the request does, or would do in a dry run.
+	Plan *Plan `json:"plan,omitzero"`
 }
 
 // FleetChange is the result of a change to a fleet.
@@ -1159,6 +1254,8 @@ type FleetChange struct {
 	ConfirmedBy uint64 `json:"confirmed_by"`
 	// Everything that the fleet has signed; POST /v1/fleets/apply accepts it on any member.
 	Update string `json:"update"`
+	// What the request does, or would do in a dry run.
+	Plan *Plan `json:"plan,omitzero"`
 }
 
 // FleetDelegate is a key that can invite and remove members and set the policy, or only
@@ -1323,6 +1420,8 @@ type FleetOffer struct {
 	Changed bool `json:"changed"`
 	// What members can reach here; unset until this agent has a membership and the policy.
 	Opens []Opening `json:"opens,omitzero"`
+	// What the request does, or would do in a dry run.
+	Plan *Plan `json:"plan,omitzero"`
 }
 
 // FleetPolicy is the response to GET /v1/fleets/policy.
@@ -1337,6 +1436,8 @@ type FleetPolicy struct {
 	Rules []PolicyRule `json:"rules"`
 	// The policy as TOML.
 	Text string `json:"text"`
+	// Identifies this policy. A request that names it replaces no other.
+	Basis string `json:"basis"`
 }
 
 // FleetPreview: What a change to a fleet would do.
@@ -1351,6 +1452,8 @@ type FleetPreview struct {
 	Warnings []string `json:"warnings"`
 	// Limits of the change's effect.
 	Notes []string `json:"notes"`
+	// What the request does, or would do in a dry run.
+	Plan *Plan `json:"plan,omitzero"`
 }
 
 // FleetRelay is a relay of a fleet, from this agent's view.
@@ -1430,6 +1533,12 @@ type FleetStanding struct {
 
 // FollowReady is the first event of a message stream; no later message is missed.
 type FollowReady struct {
+}
+
+// Forwards is the response to GET /v1/forwards.
+type Forwards struct {
+	// The forwards, sorted by their local address.
+	Forwards []SavedForward `json:"forwards"`
 }
 
 // Found is the result of a search.
@@ -1563,6 +1672,13 @@ type HandshakeRequest struct {
 	// Services to allow within limits. With any, only these and services are allowed. Other
 	// services keep their earlier limits; an empty list removes them all.
 	Limits []ServiceLimits `json:"limits,omitzero"`
+	// Whether only to work out the change. The result's plan says what it would do.
+	DryRun bool `json:"dry_run,omitzero"`
+	// The basis of a plan that was reviewed. If the state has moved on since, the change fails
+	// with stale_sequence.
+	Basis string `json:"basis,omitzero"`
+	// Whether to consent to what the plan undoes. Otherwise that fails with would_undo.
+	Force bool `json:"force,omitzero"`
 }
 
 // HeaderFileView is the file whose headers a service adds to requests. Its content is never
@@ -1726,6 +1842,8 @@ type InvitationStatus struct {
 	Uses *int `json:"uses,omitzero"`
 	// Whether all new members are ephemeral.
 	Ephemeral bool `json:"ephemeral"`
+	// The name that its signer has given it.
+	Label string `json:"label,omitzero"`
 	// Whether it was revoked.
 	Revoked bool `json:"revoked"`
 	// How many agents have used it; unset unless this agent has counted any.
@@ -1770,12 +1888,25 @@ type InviteRequest struct {
 	WindowS uint64 `json:"window_s,omitzero"`
 	// Whether the token admits agents until it is closed or revoked.
 	NeverExpires bool `json:"never_expires,omitzero"`
+	// A name for the invitation. A request with the same label and terms returns the same token;
+	// with other terms, it closes the earlier invitation.
+	Label string `json:"label,omitzero"`
+	// Whether only to work out the change. The result's plan says what it would do.
+	DryRun bool `json:"dry_run,omitzero"`
+	// The basis of a plan that was reviewed. If the state has moved on since, the change fails
+	// with stale_sequence.
+	Basis string `json:"basis,omitzero"`
+	// Whether to consent to what the plan undoes. Otherwise that fails with would_undo.
+	Force bool `json:"force,omitzero"`
 }
 
 // Invited is a new invitation and its token.
 type Invited struct {
-	// The secret to pass to homing up --join. It is not stored.
+	// The secret to pass to homing up --join. It is not stored. It is empty in a dry run, unless
+	// the invitation exists.
 	Token string `json:"token"`
+	// Whether this request changed anything.
+	Changed bool `json:"changed"`
 	// The fleet's name.
 	Fleet string `json:"fleet"`
 	// The ID by which it can be revoked.
@@ -1790,10 +1921,14 @@ type Invited struct {
 	Uses *int `json:"uses,omitzero"`
 	// Whether all new members are ephemeral.
 	Ephemeral bool `json:"ephemeral"`
+	// The name that its signer has given it.
+	Label string `json:"label,omitzero"`
 	// Whether expires only ends joining, and confirmed members stay until they are removed.
 	Lasting bool `json:"lasting,omitzero"`
 	// The relays that this invitation has added to the fleet's list.
 	AddedRelays []string `json:"added_relays,omitzero"`
+	// What the request does, or would do in a dry run.
+	Plan *Plan `json:"plan,omitzero"`
 }
 
 // JoinFleet is the request body of POST /v1/fleets/join.
@@ -1806,6 +1941,13 @@ type JoinFleet struct {
 	// The only services of this agent that members may use, all or none. An empty list offers
 	// none; unset keeps the last choice, which at first is all.
 	Offer []string `json:"offer,omitzero"`
+	// Whether only to work out the change. The result's plan says what it would do.
+	DryRun bool `json:"dry_run,omitzero"`
+	// The basis of a plan that was reviewed. If the state has moved on since, the change fails
+	// with stale_sequence.
+	Basis string `json:"basis,omitzero"`
+	// Whether to consent to what the plan undoes. Otherwise that fails with would_undo.
+	Force bool `json:"force,omitzero"`
 }
 
 // KeepReference is the request body of POST /v1/references/keep.
@@ -1931,6 +2073,13 @@ type LayerTime struct {
 type LeaveFleet struct {
 	// The fleet's name or ID.
 	Fleet string `json:"fleet,omitzero"`
+	// Whether only to work out the change. The result's plan says what it would do.
+	DryRun bool `json:"dry_run,omitzero"`
+	// The basis of a plan that was reviewed. If the state has moved on since, the change fails
+	// with stale_sequence.
+	Basis string `json:"basis,omitzero"`
+	// Whether to consent to what the plan undoes. Otherwise that fails with would_undo.
+	Force bool `json:"force,omitzero"`
 }
 
 // LedgerUsage is the size of everything that a fleet has signed.
@@ -2065,10 +2214,13 @@ type NetworkFacts struct {
 
 // NewShare is the response to POST /v1/shares.
 type NewShare struct {
-	// The line for the borrower to run. It is a secret, works once, and is not shown again.
+	// The line for the borrower to run. It is a secret, works once, and is not shown again. It is
+	// empty in a dry run.
 	Line string `json:"line"`
 	// What it lends.
 	Share Share `json:"share"`
+	// What the request does, or would do in a dry run.
+	Plan *Plan `json:"plan,omitzero"`
 }
 
 // OfferRequest is the request body of POST /v1/fleets/offer.
@@ -2078,6 +2230,13 @@ type OfferRequest struct {
 	// The only services of this agent that members may use, all or none. An empty list offers
 	// none; unset changes nothing.
 	Services []string `json:"services,omitzero"`
+	// Whether only to work out the change. The result's plan says what it would do.
+	DryRun bool `json:"dry_run,omitzero"`
+	// The basis of a plan that was reviewed. If the state has moved on since, the change fails
+	// with stale_sequence.
+	Basis string `json:"basis,omitzero"`
+	// Whether to consent to what the plan undoes. Otherwise that fails with would_undo.
+	Force bool `json:"force,omitzero"`
 }
 
 // OpenConsole is the request body of POST /v1/console.
@@ -2247,6 +2406,13 @@ type PeerDiagnosis struct {
 type PeerRequest struct {
 	// The name, address or node ID of the peer.
 	Peer string `json:"peer"`
+	// Whether only to work out the change. The result's plan says what it would do.
+	DryRun bool `json:"dry_run,omitzero"`
+	// The basis of a plan that was reviewed. If the state has moved on since, the change fails
+	// with stale_sequence.
+	Basis string `json:"basis,omitzero"`
+	// Whether to consent to what the plan undoes. Otherwise that fails with would_undo.
+	Force bool `json:"force,omitzero"`
 }
 
 // PeerStatus is one peer, from this agent's view.
@@ -2331,6 +2497,8 @@ type PendingRequest struct {
 	Asked time.Time `json:"asked"`
 	// Whether there was an earlier request or trust relationship.
 	SeenBefore bool `json:"seen_before"`
+	// Whether this agent has rejected it, or revoked trust in it, before.
+	WasRefused bool `json:"was_refused"`
 	// What an approval without options would let the peer reach here.
 	Opens []Opening `json:"opens,omitzero"`
 	// How fleets bear on trust with the peer; absent if they do not.
@@ -2347,6 +2515,8 @@ type PendingRequest struct {
 	UnconfirmedByPeer bool `json:"unconfirmed_by_peer,omitzero"`
 	// What approving the peer's request would grant; absent unless one is pending.
 	Terms *RequestTerms `json:"terms,omitzero"`
+	// Identifies what both sides have signed. A change that names it fails if that has moved on.
+	Basis string `json:"basis,omitzero"`
 }
 
 // PingRequest is the request body of POST /v1/ping.
@@ -2355,6 +2525,30 @@ type PingRequest struct {
 	Peer string `json:"peer"`
 	// The timeout, at most 60,000 ms; defaults to 10,000.
 	TimeoutMs uint64 `json:"timeout_ms,omitzero"`
+}
+
+// Plan: What a change does. Its lists hold phrases for people.
+type Plan struct {
+	// Whether anything differs from the present state.
+	Changed bool `json:"changed"`
+	// What changes.
+	Changes []string `json:"changes"`
+	// Who gains which access.
+	Gains []string `json:"gains"`
+	// Who loses which access.
+	Losses []string `json:"losses"`
+	// What is in use, and is cut off or deleted.
+	Cuts []string `json:"cuts"`
+	// The earlier changes that it takes back, which needs force.
+	Undoes []string `json:"undoes"`
+	// Likely mistakes and side effects.
+	Warnings []string `json:"warnings"`
+	// Limits of the change's effect.
+	Notes []string `json:"notes"`
+	// Whether it does more than a person may expect, so that one should be asked if there is one.
+	NeedsReview bool `json:"needs_review"`
+	// Identifies the state that the plan rests on.
+	Basis string `json:"basis"`
 }
 
 // PlanRequest is the request body of POST /v1/lab/plan.
@@ -2577,6 +2771,13 @@ type ReadmitMember struct {
 	Fleet string `json:"fleet,omitzero"`
 	// The removed member's node ID, or a prefix of it.
 	Member string `json:"member"`
+	// Whether only to work out the change. The result's plan says what it would do.
+	DryRun bool `json:"dry_run,omitzero"`
+	// The basis of a plan that was reviewed. If the state has moved on since, the change fails
+	// with stale_sequence.
+	Basis string `json:"basis,omitzero"`
+	// Whether to consent to what the plan undoes. Otherwise that fails with would_undo.
+	Force bool `json:"force,omitzero"`
 }
 
 // ReceivedFile is a file that was fetched.
@@ -2752,6 +2953,26 @@ type RemoveFleetRelay struct {
 	Fleet string `json:"fleet,omitzero"`
 	// The relay's URL, or its host and port.
 	Relay string `json:"relay"`
+	// Whether only to work out the change. The result's plan says what it would do.
+	DryRun bool `json:"dry_run,omitzero"`
+	// The basis of a plan that was reviewed. If the state has moved on since, the change fails
+	// with stale_sequence.
+	Basis string `json:"basis,omitzero"`
+	// Whether to consent to what the plan undoes. Otherwise that fails with would_undo.
+	Force bool `json:"force,omitzero"`
+}
+
+// RemoveForward is the request body of POST /v1/forwards/rm.
+type RemoveForward struct {
+	// Where the daemon listens.
+	Local string `json:"local"`
+	// Whether only to work out the change. The result's plan says what it would do.
+	DryRun bool `json:"dry_run,omitzero"`
+	// The basis of a plan that was reviewed. If the state has moved on since, the change fails
+	// with stale_sequence.
+	Basis string `json:"basis,omitzero"`
+	// Whether to consent to what the plan undoes. Otherwise that fails with would_undo.
+	Force bool `json:"force,omitzero"`
 }
 
 // RemoveMember is the request body of POST /v1/fleets/remove.
@@ -2760,6 +2981,13 @@ type RemoveMember struct {
 	Fleet string `json:"fleet,omitzero"`
 	// The member's name, address or node ID.
 	Member string `json:"member"`
+	// Whether only to work out the change. The result's plan says what it would do.
+	DryRun bool `json:"dry_run,omitzero"`
+	// The basis of a plan that was reviewed. If the state has moved on since, the change fails
+	// with stale_sequence.
+	Basis string `json:"basis,omitzero"`
+	// Whether to consent to what the plan undoes. Otherwise that fails with would_undo.
+	Force bool `json:"force,omitzero"`
 }
 
 // RequestTerms: What an approval without options would grant to a peer that has asked.
@@ -2855,11 +3083,50 @@ type Retirement struct {
 type RevokeInvitation struct {
 	// The fleet's name or ID.
 	Fleet string `json:"fleet,omitzero"`
-	// The invitation's ID or token, or the name of a delegate or a trusted relay.
+	// The invitation's ID, label or token, or the name of a delegate or a trusted relay.
 	Invitation string `json:"invitation"`
 	// Declares a trusted relay's key stolen, so that of the members which it confirmed only the
 	// listed ones stay. Anything else is always revoked as if it were stolen.
 	Stolen bool `json:"stolen,omitzero"`
+	// Keeps the members that a delegate has invited. Its tokens admit nobody else.
+	KeepMembers bool `json:"keep_members,omitzero"`
+	// Whether only to work out the change. The result's plan says what it would do.
+	DryRun bool `json:"dry_run,omitzero"`
+	// The basis of a plan that was reviewed. If the state has moved on since, the change fails
+	// with stale_sequence.
+	Basis string `json:"basis,omitzero"`
+	// Whether to consent to what the plan undoes. Otherwise that fails with would_undo.
+	Force bool `json:"force,omitzero"`
+}
+
+// SaveForward is the request body of POST /v1/forwards.
+type SaveForward struct {
+	// Where the daemon listens: PORT, HOST:PORT or unix:/PATH. A forward that is there already is
+	// replaced.
+	Local string `json:"local"`
+	// Where each connection goes: PEER/SERVICE or tag:TAG/SERVICE.
+	To string `json:"to"`
+	// Whether it comes from homing up --forward, so that --forward '' removes it.
+	FromFlag bool `json:"from_flag,omitzero"`
+	// Whether only to work out the change. The result's plan says what it would do.
+	DryRun bool `json:"dry_run,omitzero"`
+	// The basis of a plan that was reviewed. If the state has moved on since, the change fails
+	// with stale_sequence.
+	Basis string `json:"basis,omitzero"`
+	// Whether to consent to what the plan undoes. Otherwise that fails with would_undo.
+	Force bool `json:"force,omitzero"`
+}
+
+// SavedForward is one forward that the daemon runs.
+type SavedForward struct {
+	// Where the daemon listens.
+	Local string `json:"local"`
+	// Where each connection goes.
+	To string `json:"to"`
+	// How it got into the list.
+	Source ServiceSource `json:"source"`
+	// Why the daemon is not listening. It keeps trying.
+	Error *Error `json:"error,omitzero"`
 }
 
 // SendRequest is the request body of POST /v1/messages; exactly one of text, json and file
@@ -3024,6 +3291,10 @@ type ServiceView struct {
 	ScopedTaskLists bool `json:"scoped_task_lists,omitzero"`
 	// The path and query of the server's A2A card, with which the well-known path is answered.
 	CardPath string `json:"card_path,omitzero"`
+	// A path of the server, such as /healthz. The service is down unless GET succeeds there.
+	HealthPath string `json:"health_path,omitzero"`
+	// The seconds after which either end closes a stream whose other host is silent, 2 to 120.
+	PeerTimeoutS *int `json:"peer_timeout_s,omitzero"`
 	// The absolute path of a file with Name: value lines, which are added to each request.
 	HeaderFile string `json:"header_file,omitzero"`
 	// Whether those headers may go unencrypted to another host of the local network.
@@ -3083,6 +3354,13 @@ type SetPolicy struct {
 	Fleet string `json:"fleet,omitzero"`
 	// The new policy, as TOML.
 	Policy string `json:"policy"`
+	// Whether only to work out the change. The result's plan says what it would do.
+	DryRun bool `json:"dry_run,omitzero"`
+	// The basis of a plan that was reviewed. If the state has moved on since, the change fails
+	// with stale_sequence.
+	Basis string `json:"basis,omitzero"`
+	// Whether to consent to what the plan undoes. Otherwise that fails with would_undo.
+	Force bool `json:"force,omitzero"`
 }
 
 // Share is one lent or borrowed service.
@@ -3113,6 +3391,13 @@ type ShareRequest struct {
 	Limits []ServiceLimits `json:"limits,omitzero"`
 	// The evidence that the borrower must present.
 	Require string `json:"require,omitzero"`
+	// Whether only to work out the change. The result's plan says what it would do.
+	DryRun bool `json:"dry_run,omitzero"`
+	// The basis of a plan that was reviewed. If the state has moved on since, the change fails
+	// with stale_sequence.
+	Basis string `json:"basis,omitzero"`
+	// Whether to consent to what the plan undoes. Otherwise that fails with would_undo.
+	Force bool `json:"force,omitzero"`
 }
 
 // Shares is a list of shares. The grants of handshakes count too.
@@ -3121,6 +3406,8 @@ type Shares struct {
 	Lent []Share `json:"lent"`
 	// The peers' services that this agent may use.
 	Borrowed []Share `json:"borrowed"`
+	// What the request does, or would do in a dry run.
+	Plan *Plan `json:"plan,omitzero"`
 }
 
 // SignedChange is one change to a fleet, and the key that signed it.
@@ -3519,6 +3806,10 @@ type TrustChange struct {
 	UnconfirmedByPeer bool `json:"unconfirmed_by_peer,omitzero"`
 	// What approving the peer's request would grant; absent unless one is pending.
 	Terms *RequestTerms `json:"terms,omitzero"`
+	// Identifies what both sides have signed. A change that names it fails if that has moved on.
+	Basis string `json:"basis,omitzero"`
+	// What the request does, or would do in a dry run.
+	Plan *Plan `json:"plan,omitzero"`
 }
 
 // TrustEntry: Everything known about trust with one peer.
@@ -3549,6 +3840,8 @@ type TrustEntry struct {
 	UnconfirmedByPeer bool `json:"unconfirmed_by_peer,omitzero"`
 	// What approving the peer's request would grant; absent unless one is pending.
 	Terms *RequestTerms `json:"terms,omitzero"`
+	// Identifies what both sides have signed. A change that names it fails if that has moved on.
+	Basis string `json:"basis,omitzero"`
 }
 
 // TrustFacts is a summary of trust with one peer.
@@ -3597,6 +3890,8 @@ type TrustShow struct {
 	UnconfirmedByPeer bool `json:"unconfirmed_by_peer,omitzero"`
 	// What approving the peer's request would grant; absent unless one is pending.
 	Terms *RequestTerms `json:"terms,omitzero"`
+	// Identifies what both sides have signed. A change that names it fails if that has moved on.
+	Basis string `json:"basis,omitzero"`
 }
 
 // TunFacts: This node's TUN interface and its traffic since the daemon started.
@@ -3636,6 +3931,13 @@ type UnconfirmedStatement struct {
 type UnexposeRequest struct {
 	// The service to remove.
 	Name string `json:"name"`
+	// Whether only to work out the change. The result's plan says what it would do.
+	DryRun bool `json:"dry_run,omitzero"`
+	// The basis of a plan that was reviewed. If the state has moved on since, the change fails
+	// with stale_sequence.
+	Basis string `json:"basis,omitzero"`
+	// Whether to consent to what the plan undoes. Otherwise that fails with would_undo.
+	Force bool `json:"force,omitzero"`
 }
 
 // VerifiedProof is the contents of a valid proof. Anchors are not checked; use homing verify
@@ -3676,7 +3978,8 @@ type WithheldMembership struct {
 
 // Work is a request, question or task that a stop cuts.
 type Work struct {
-	// What it is: request, question, task, or stream if its bytes are not read.
+	// What it is: request, question, task, stream if its bytes are not read, or an idle
+	// connection.
 	Kind string `json:"kind"`
 	// Whether this agent is the caller.
 	Outgoing bool `json:"outgoing"`

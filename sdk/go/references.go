@@ -7,6 +7,11 @@ func (c *Client) References(ctx context.Context) (ReferenceList, error) {
 	return get[ReferenceList](ctx, c, "/v1/references")
 }
 
+// KnownReferences lists the references as they were last counted, without asking any keeper.
+func (c *Client) KnownReferences(ctx context.Context) (ReferenceList, error) {
+	return get[ReferenceList](ctx, c, "/v1/references/known")
+}
+
 // PublishReference creates a reference or gives it a new value.
 func (c *Client) PublishReference(
 	ctx context.Context, request PublishReference,

@@ -73,3 +73,18 @@ func (c *Client) ServiceOutput(ctx context.Context, service string, afterLine ui
 func (c *Client) Unexpose(ctx context.Context, name string) (Done, error) {
 	return post[Done](ctx, c, "/v1/services/rm", UnexposeRequest{Name: name})
 }
+
+// SaveForward has the daemon forward a local port to a peer's service, also after a restart.
+func (c *Client) SaveForward(ctx context.Context, request SaveForward) (Done, error) {
+	return post[Done](ctx, c, "/v1/forwards", request)
+}
+
+// Forwards lists the forwards that the daemon runs.
+func (c *Client) Forwards(ctx context.Context) (Forwards, error) {
+	return get[Forwards](ctx, c, "/v1/forwards")
+}
+
+// RemoveForward removes a saved forward and closes its connections.
+func (c *Client) RemoveForward(ctx context.Context, request RemoveForward) (Done, error) {
+	return post[Done](ctx, c, "/v1/forwards/rm", request)
+}

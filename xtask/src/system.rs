@@ -24,6 +24,8 @@ const PROMETHEUS: [(&str, &str); 2] = [("prometheus", "prometheus"), ("promtool"
 const KEY_TOOLS: [(&str, &str); 3] = [("strace", "strace"), ("age", "age"), ("script", "bsdutils")];
 /// The package needed for the registry's PostgreSQL tests.
 const POSTGRES_PACKAGE: &str = "postgresql";
+/// The program that runs the playbook of the guide, and its package.
+const ANSIBLE: (&str, &str) = ("ansible-playbook", "ansible-core");
 /// The connection pooler that the registry is tested behind, and its package.
 const PGBOUNCER: (&str, &str) = ("/usr/sbin/pgbouncer", "pgbouncer");
 /// The proxies that a relay is tested behind, with their packages.
@@ -55,7 +57,7 @@ pub fn install_test_tools(root: &Path) {
         &LAB_TOOLS,
         &LAB_CLIENTS,
         &PROXIES,
-        &[DIG, SSHD, PGBOUNCER],
+        &[DIG, SSHD, PGBOUNCER, ANSIBLE],
     ];
     let mut packages = missing_packages(&tools.concat());
     packages.extend((!has_postgres()).then_some(POSTGRES_PACKAGE));

@@ -7,6 +7,7 @@ use serde::{Deserialize, Serialize};
 
 use crate::dht::DhtBrief;
 use crate::network::NetworkFacts;
+use crate::plan::Plan;
 use crate::schema::{Schema, described};
 use crate::stamp::Stamp;
 
@@ -227,6 +228,23 @@ pub struct Done {
     pub schema: Schema<Done>,
     /// Whether anything changed.
     pub changed: bool,
+    /// What the request does, or would do in a dry run.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub plan: Option<Plan>,
+}
+
+impl Done {
+    /// Reports an operation that has no plan.
+    #[must_use]
+    pub fn new(changed: bool) -> Self {
+        Self { schema: Schema::new(), changed, plan: None }
+    }
+
+    /// Reports the change in `plan`.
+    #[must_use]
+    pub fn after(plan: Plan) -> Self {
+        Self { schema: Schema::new(), changed: plan.changed, plan: Some(plan) }
+    }
 }
 
 /// The response to `GET /v1/config`.

@@ -111,6 +111,13 @@ impl Call {
         self.requests.is_some() && self.outcome == CallOutcome::Ok
     }
 
+    /// Returns whether an owner and its keeper have only compared their lists of references.
+    #[must_use]
+    pub fn is_upkeep(&self) -> bool {
+        let is_list = self.service == "content" && self.method.as_deref() == Some("list");
+        is_list && self.outcome == CallOutcome::Ok
+    }
+
     /// Creates a call that succeeded, with no further details.
     #[must_use]
     pub fn new(at: Stamp, direction: Direction, kind: CallKind, service: &str) -> Self {
@@ -151,9 +158,9 @@ impl Call {
     }
 }
 
-/// Leaves out the streams whose requests have rows, and the handshakes and lists that go with tool
-/// calls. A caller can add MCP's headers to any request, so that mark hides a row only where the same
-/// two agents have used a tool.
+/// Leaves out the streams whose requests have rows, the keepers' upkeep, and MCP's handshakes and
+/// lists. A peer can add MCP's headers to any request, so that mark hides an incoming one only where
+/// the same peer has used a tool.
 #[must_use]
 pub fn one_row_each(calls: &[Call]) -> Vec<Call> {
     let is_served = |call: &Call, kind| call.kind == kind && call.outcome == CallOutcome::Ok;
@@ -164,9 +171,11 @@ pub fn one_row_each(calls: &[Call]) -> Vec<Call> {
             && is_served(call, CallKind::Http)
             // A session is gone after a restart of its server. The client then opens another.
             && matches!(call.status, Some(200..300 | 404))
-            && endpoints.contains(&(call.peer, &call.service, &call.path))
+            && (call.direction == Direction::Out
+                || endpoints.contains(&(call.peer, &call.service, &call.path)))
     };
-    calls.iter().filter(|call| !is_of_session(call) && !call.is_carrier()).cloned().collect()
+    let has_row = |call: &&Call| !(is_of_session(call) || call.is_carrier() || call.is_upkeep());
+    calls.iter().filter(has_row).cloned().collect()
 }
 
 /// Declares an enum whose variants have one name in JSON, metrics and tables.

@@ -67,6 +67,12 @@ pub struct DrainStatus {
     /// Up to 100 pieces of the work that is unfinished or was cut.
     #[serde(default)]
     pub work: Vec<Work>,
+    /// The open connections without a running request that a stop closes, such as a database's.
+    #[serde(default)]
+    pub idle: u64,
+    /// Up to 100 of them.
+    #[serde(default)]
+    pub idle_connections: Vec<Work>,
     /// The messages that were left in the outbox when the daemon stopped.
     #[serde(default)]
     pub undelivered: u64,
@@ -79,7 +85,8 @@ pub struct DrainStatus {
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[cfg_attr(test, derive(schemars::JsonSchema))]
 pub struct Work {
-    /// What it is: `request`, `question`, `task`, or `stream` if its bytes are not read.
+    /// What it is: `request`, `question`, `task`, `stream` if its bytes are not read, or an idle
+    /// `connection`.
     pub kind: String,
     /// Whether this agent is the caller.
     pub outgoing: bool,

@@ -18,6 +18,7 @@ use serde::{Deserialize, Serialize};
 use url::Url;
 
 use crate::error::{ApiError, Code};
+use crate::plan::Apply;
 use crate::shown::{self, Reader};
 
 /// The maximum number of arguments of a command, including the program.
@@ -138,6 +139,9 @@ pub struct UnexposeRequest {
     /// The service to remove.
     #[cfg_attr(test, schemars(with = "String"))]
     pub name: Service,
+    /// Whether and how it is carried out.
+    #[serde(flatten)]
+    pub apply: Apply,
 }
 
 impl Target {

@@ -4,6 +4,7 @@ use homing_types::NodeId;
 use serde::{Deserialize, Serialize};
 
 use crate::fleets::{FleetChange, Invitation};
+use crate::plan::Apply;
 use crate::schema::{Schema, described};
 
 /// The request body of `POST /v1/fleets/extend`, which needs exactly one of the three periods.
@@ -14,7 +15,7 @@ pub struct ExtendInvitation {
     /// The fleet's name or ID.
     #[serde(default)]
     pub fleet: Option<String>,
-    /// The invitation's ID or token.
+    /// The invitation's ID, label or token.
     pub invitation: String,
     /// How long from now the invitation lasts.
     #[serde(default)]
@@ -25,6 +26,9 @@ pub struct ExtendInvitation {
     /// Whether the invitation lasts until it is closed or revoked.
     #[serde(default)]
     pub never_expires: bool,
+    /// Whether and how it is carried out.
+    #[serde(flatten)]
+    pub apply: Apply,
 }
 
 impl std::fmt::Debug for ExtendInvitation {
@@ -65,8 +69,11 @@ pub struct CloseInvitation {
     /// The fleet's name or ID.
     #[serde(default)]
     pub fleet: Option<String>,
-    /// The invitation's ID or token.
+    /// The invitation's ID, label or token.
     pub invitation: String,
+    /// Whether and how it is carried out.
+    #[serde(flatten)]
+    pub apply: Apply,
 }
 
 /// The request body of `POST /v1/fleets/readmit`.
@@ -79,6 +86,9 @@ pub struct ReadmitMember {
     pub fleet: Option<String>,
     /// The removed member's node ID, or a prefix of it.
     pub member: String,
+    /// Whether and how it is carried out.
+    #[serde(flatten)]
+    pub apply: Apply,
 }
 
 /// The request body of `POST /v1/fleets/compact`.
@@ -91,8 +101,9 @@ pub struct CompactFleet {
     /// Forgets the removals and revocations that are older than this, and ends the invitations and
     /// confirmations of that age. It requires `force`.
     pub forget_before_s: Option<u64>,
-    /// Whether to accept what `forget_before_s` ends. Without it, the error says what that is.
-    pub force: bool,
+    /// Whether and how it is carried out.
+    #[serde(flatten)]
+    pub apply: Apply,
 }
 
 /// The request body of `POST /v1/fleets/check`.

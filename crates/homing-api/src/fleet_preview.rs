@@ -3,6 +3,7 @@
 use homing_types::NodeId;
 use serde::{Deserialize, Serialize};
 
+use crate::plan::Plan;
 use crate::schema::{Schema, described};
 
 /// The request body of `POST /v1/fleets/preview`, which needs exactly one change.
@@ -48,6 +49,9 @@ pub struct FleetPreview {
     pub warnings: Vec<String>,
     /// Limits of the change's effect.
     pub notes: Vec<String>,
+    /// What the request does, or would do in a dry run.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub plan: Option<Plan>,
 }
 
 described! {

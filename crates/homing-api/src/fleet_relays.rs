@@ -5,6 +5,7 @@ use std::ops::Not;
 use homing_types::{Name, RelayRef};
 use serde::{Deserialize, Serialize};
 
+use crate::plan::Apply;
 use crate::schema::{Schema, described};
 
 /// The request body of `POST /v1/fleets/relays`.
@@ -21,6 +22,9 @@ pub struct AddFleetRelay {
     /// Whether to add the relay without checking that it answers.
     #[serde(default, skip_serializing_if = "Not::not")]
     pub no_check: bool,
+    /// Whether and how it is carried out.
+    #[serde(flatten)]
+    pub apply: Apply,
 }
 
 /// The request body of `POST /v1/fleets/relays/remove`.
@@ -33,6 +37,9 @@ pub struct RemoveFleetRelay {
     pub fleet: Option<String>,
     /// The relay's URL, or its host and port.
     pub relay: String,
+    /// Whether and how it is carried out.
+    #[serde(flatten)]
+    pub apply: Apply,
 }
 
 /// The response to `GET /v1/fleets/relays`.

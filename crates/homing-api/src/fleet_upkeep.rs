@@ -4,6 +4,7 @@ use homing_types::{Name, PublicKey};
 use serde::{Deserialize, Serialize};
 
 use crate::Stamp;
+use crate::plan::Apply;
 use crate::schema::{Schema, described};
 
 /// The request body of `POST /v1/fleets/assign`, which needs a name, tags or both.
@@ -22,6 +23,9 @@ pub struct AssignMember {
     /// The tags that replace its present ones.
     #[serde(default)]
     pub tags: Option<Vec<String>>,
+    /// Whether and how it is carried out.
+    #[serde(flatten)]
+    pub apply: Apply,
 }
 
 /// The response to `GET /v1/fleets/memberships`: what a signer needs to confirm the members.

@@ -8,6 +8,7 @@ use std::collections::BTreeMap;
 use homing_types::{Name, NodeId, Service};
 use serde::{Deserialize, Serialize};
 
+use crate::plan::{Apply, Plan};
 use crate::schema::{Schema, described};
 use crate::stamp::Stamp;
 
@@ -113,6 +114,9 @@ pub struct CreateFleet {
     /// The initial policy, as TOML; by default all members can reach each other.
     #[serde(default)]
     pub policy: Option<String>,
+    /// Whether and how it is carried out.
+    #[serde(flatten)]
+    pub apply: Apply,
 }
 
 /// The request body of `POST /v1/fleets/leave`.
@@ -122,6 +126,9 @@ pub struct CreateFleet {
 pub struct LeaveFleet {
     /// The fleet's name or ID.
     pub fleet: Option<String>,
+    /// Whether and how it is carried out.
+    #[serde(flatten)]
+    pub apply: Apply,
 }
 
 /// The public part of an invitation.
@@ -143,6 +150,10 @@ pub struct Invitation {
     pub uses: Option<u32>,
     /// Whether all new members are ephemeral.
     pub ephemeral: bool,
+    /// The name that its signer has given it.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[cfg_attr(test, schemars(with = "Option<String>"))]
+    pub label: Option<Name>,
 }
 
 /// The request body of `POST /v1/fleets/remove`.
@@ -155,6 +166,9 @@ pub struct RemoveMember {
     pub fleet: Option<String>,
     /// The member's name, address or node ID.
     pub member: String,
+    /// Whether and how it is carried out.
+    #[serde(flatten)]
+    pub apply: Apply,
 }
 
 /// The result of a change to a fleet.
@@ -179,6 +193,9 @@ pub struct FleetChange {
     pub confirmed_by: u64,
     /// Everything that the fleet has signed; `POST /v1/fleets/apply` accepts it on any member.
     pub update: String,
+    /// What the request does, or would do in a dry run.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub plan: Option<Plan>,
 }
 
 /// The response to `GET /v1/fleets/export`.
@@ -214,6 +231,9 @@ pub struct SetPolicy {
     pub fleet: Option<String>,
     /// The new policy, as TOML.
     pub policy: String,
+    /// Whether and how it is carried out.
+    #[serde(flatten)]
+    pub apply: Apply,
 }
 
 described! {

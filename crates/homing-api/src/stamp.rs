@@ -14,6 +14,9 @@ use crate::error::{ApiError, Code};
 pub struct Stamp(pub Wall);
 
 impl Stamp {
+    /// The end of the year 9999, the last time that RFC 3339 can state. A later one is shown as this.
+    pub const LAST: Self = Self(Wall(253_402_300_799_000));
+
     /// Reads the wall clock, clamped to 1970.
     #[must_use]
     pub fn now() -> Self {
@@ -49,7 +52,7 @@ impl From<Wall> for Stamp {
 
 impl fmt::Display for Stamp {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        self.0.fmt(f)
+        self.0.min(Self::LAST.0).fmt(f)
     }
 }
 

@@ -64,6 +64,8 @@ pub struct Handling {
     pub is_sticky: bool,
     /// The requests that the host takes for HTTP.
     pub reads: Reads,
+    /// The seconds for which each end awaits a silent peer, if the service sets that.
+    pub peer_timeout_s: Option<u32>,
 }
 
 /// The requests that a host takes for HTTP. Everything else reaches its program as exact bytes.

@@ -43,6 +43,7 @@ const READS: &[&str] = &[
     op::NETCHECK,
     op::PENDING,
     op::REFERENCES,
+    op::REFERENCES_KNOWN,
     op::REFERENCE_EXPORT,
     op::REFERENCE_HISTORY,
     op::SHARES,
@@ -114,8 +115,12 @@ async fn submit(session: &Session, path: &str, form: &Fields) -> Result<Response
             Outcome::Editing(screen) => html(StatusCode::OK, layout::page(&visit, &screen)),
         });
     }
-    let back = form.optional("next").or(form.optional("back")).filter(|back| is_local_path(back));
-    Ok(redirect(session, back.unwrap_or("/"), actions::perform(&session.backend, path, form).await))
+
+    // After a failure, the form is there to be corrected.
+    let notice = actions::perform(&session.backend, path, form).await;
+    let next = form.optional("next").filter(|_| notice.iter().any(Result::is_ok));
+    let target = next.or(form.optional("back")).filter(|target| is_local_path(target));
+    Ok(redirect(session, target.unwrap_or("/"), notice))
 }
 
 fn redirect(session: &Session, back: &str, notice: Notice) -> Response {

@@ -17,7 +17,7 @@ use hyper_util::rt::TokioIo;
 use parking_lot::Mutex;
 
 use crate::limits::{LINK_LIFETIME, REQUEST_TIMEOUT, SESSION_IDLE_MAX};
-use crate::session::{Session, Tokens};
+use crate::session::{Role, Session, Tokens};
 use crate::ui::layout;
 use crate::visit::Fields;
 use crate::{assets, guard, routes};
@@ -51,6 +51,17 @@ impl Logins {
     /// Exchanges a link's token for a cookie.
     fn sign_in(&mut self, request: &Request) -> Response {
         let query = Fields::parse(request.uri().query().unwrap_or_default().as_bytes());
+
+        // A browser has one cookie for all of its tabs, and one of them may hold a draft.
+        let is_admin = self.session(request.headers()).is_some_and(|it| it.role == Role::Admin);
+        let offered = self.links.peek(Instant::now(), query.text("token"));
+        if is_admin && offered.is_some_and(|it| it.role == Role::Viewer) {
+            let error = guard::denied("this browser is signed in as an administrator").why(
+                "the read-only link is still unused; open it in a private window, or pass it on",
+            );
+            return routes::html(StatusCode::CONFLICT, layout::standalone(&error));
+        }
+
         let Some(session) = self.links.redeem(Instant::now(), query.text("token")) else {
             return match self.session(request.headers()) {
                 Some(_) => Redirect::to("/").into_response(),

@@ -75,6 +75,13 @@ impl<T: Clone> Tokens<T> {
         token
     }
 
+    /// Returns the token's value and leaves the token as it is.
+    pub(crate) fn peek(&self, now: Instant, token: &str) -> Option<&T> {
+        let wanted = hash(token);
+        let (_, expires, value) = self.entries.iter().find(|(known, ..)| *known == wanted)?;
+        (now < *expires).then_some(value)
+    }
+
     /// Returns the token's value and invalidates the token.
     pub(crate) fn redeem(&mut self, now: Instant, token: &str) -> Option<T> {
         let wanted = hash(token);

@@ -19,6 +19,10 @@ impl Fields {
         Self(form_urlencoded::parse(bytes).into_owned().collect())
     }
 
+    pub(crate) fn pairs(&self) -> impl Iterator<Item = (&str, &str)> {
+        self.0.iter().map(|(name, value)| (name.as_str(), value.as_str()))
+    }
+
     pub(crate) fn all(&self, name: &str) -> Vec<&str> {
         self.0.iter().filter(|(key, _)| key == name).map(|(_, value)| value.trim()).collect()
     }
@@ -86,8 +90,8 @@ impl Visit {
     /// Returns a link to this screen's first page, with one parameter replaced or, if empty, removed.
     pub(crate) fn link(&self, name: &str, value: &str) -> String {
         let dropped = [name, "offset", "start", "notice"];
-        let pairs = self.query.0.iter().map(|(key, value)| (key.as_str(), value.as_str()));
-        let pairs = pairs.filter(|(key, _)| !dropped.contains(key)).chain([(name, value)]);
+        let kept = self.query.pairs().filter(|(key, _)| !dropped.contains(key));
+        let pairs = kept.chain([(name, value)]);
         let mut query = form_urlencoded::Serializer::new(String::new());
         let query = query.extend_pairs(pairs.filter(|(_, value)| !value.is_empty())).finish();
         if query.is_empty() { self.path.clone() } else { format!("{}?{query}", self.path) }

@@ -83,10 +83,9 @@ impl Missing {
         })
     }
 
-    /// Stops reporting a service, and returns whether it was missing.
-    pub(crate) fn dismiss(&self, name: &Service) -> bool {
-        let is_missing = self.state.lock().missing.services.contains(name);
-        is_missing && self.settle(name)
+    /// Returns whether a service is reported as missing.
+    pub(crate) fn has(&self, name: &Service) -> bool {
+        self.state.lock().missing.services.contains(name)
     }
 
     /// Notes that a card was published or withdrawn, and returns whether it was missing.

@@ -1,8 +1,7 @@
-//! Creates fleets, finds their ledgers and members, and publishes signed changes.
+//! The administrator of fleets, and how it finds their ledgers and members.
 
-use homing_api::documents::JoinFleet;
 use homing_api::documents::{FleetMember, FleetMembers};
-use homing_api::fleets::{CreateFleet, Fleet, FleetList};
+use homing_api::fleets::{Fleet, FleetList};
 use homing_api::peers::AliasKind;
 use homing_api::{ApiError, Code, HOMING, Schema};
 use homing_control::agent::peer_ref;
@@ -10,22 +9,16 @@ use homing_control::problem::fleet as problem;
 use homing_core::io::PeerRef;
 use homing_core::limits::PREFIX_DIGITS_MIN;
 use homing_home::config::keys::nearest;
-use homing_home::identity_file;
 use homing_os::boxed;
-use homing_types::fleet::limits::CREATOR_LIFETIME;
-use homing_types::fleet::{ADMIN_TAG, Body, FleetId, Invitation, Ledger, Token};
+use homing_types::fleet::Ledger;
 use homing_types::{Name, NodeId, RelayRef};
 use parking_lot::Mutex;
 
 use crate::Daemon;
 use crate::delivery::Delivery;
 use crate::desk::client::Hearings;
-use crate::keyring::{self, FIRST_TOKEN, Keyring, POLICY};
-use crate::policy_tests::Known;
-use crate::{clock, policy_file, update, view};
-
-/// Labels that have another meaning under `agent.internal`.
-const RESERVED_NAMES: [&str; 2] = ["address", "id"];
+use crate::keyring::Keyring;
+use crate::{clock, update, view};
 
 /// Signs changes to fleets, and publishes them if a daemon is running.
 ///
@@ -98,87 +91,6 @@ impl<'a> Admin<'a> {
     #[must_use]
     pub fn keyring(&self) -> &Keyring {
         &self.keyring
-    }
-
-    /// Creates a fleet that lists this agent's relays. With `join`, the agent joins it now or at
-    /// its next start, tagged `admin`.
-    #[boxed]
-    pub async fn create(&self, request: &CreateFleet, join: bool) -> Result<Fleet, ApiError> {
-        self.create_fleet(request, join, false).await
-    }
-
-    /// Works like [`Admin::create`] followed by [`Admin::trust_relays`], but creates nothing if a
-    /// relay cannot look after the fleet.
-    #[boxed]
-    pub async fn create_in_custody(
-        &self,
-        request: &CreateFleet,
-        join: bool,
-    ) -> Result<Fleet, ApiError> {
-        self.create_fleet(request, join, true).await
-    }
-
-    async fn create_fleet(
-        &self,
-        request: &CreateFleet,
-        join: bool,
-        trusts_relays: bool,
-    ) -> Result<Fleet, ApiError> {
-        let name = &request.name;
-        if RESERVED_NAMES.contains(&name.as_str()) {
-            return Err(ApiError::new(Code::Usage, format!("{name} is a reserved name"))
-                .hint("choose another name for the fleet"));
-        }
-        if self.ledgers().await?.iter().any(|ledger| ledger.name() == name) {
-            return Err(ApiError::new(Code::AlreadyExists, format!("fleet {name} already exists"))
-                .hint(format!("choose another name, or see it: {HOMING} fleet show {name}")));
-        }
-        let text = request.policy.as_deref().unwrap_or(policy_file::TEMPLATE);
-        let policy = policy_file::accept(text, Some(name), &Known::default())?;
-        let key = identity_file::generate();
-        let mut ledger = Ledger::new(FleetId(key.public()), name.clone());
-        let signed = ledger.sign(clock::wall(), &key, ledger.next_policy(policy));
-        signed.map_err(|e| problem::of_signing(name, &e))?;
-        let relays = self.relays_of(&ledger).await?;
-        if !relays.is_empty() {
-            let signed = ledger.sign(clock::wall(), &key, ledger.relay_change(&relays, &[]));
-            signed.map_err(|e| problem::of_signing(name, &e))?;
-        }
-        if trusts_relays && relays.is_empty() {
-            return Err(ApiError::new(Code::Usage, "this agent has no relay to trust")
-                .hint(format!("give it one first: {HOMING} up --relay URL")));
-        }
-        let trusted = if trusts_relays { &relays[..] } else { &[] };
-        let confirmers = self.confirmers(&ledger, trusted).await?;
-        self.keyring.add(&key, &ledger)?;
-        keyring::write(&self.keyring.file(name, POLICY), text)?;
-        let token = join.then(|| self.invite_creator(&mut ledger)).transpose()?;
-        self.keyring.edit(&mut ledger, |signer| signer.trust_relays(confirmers))?;
-        self.send(&ledger, &[], false).await?;
-        // If this machine's clock is behind, a relay can take the new fleet for an old one.
-        self.end_doubts(&ledger).await;
-        match (token, self.daemon) {
-            (Some(token), Some(daemon)) => {
-                let fleet =
-                    daemon.join_fleet(&JoinFleet { token, ..JoinFleet::default() }).await?.fleet;
-                return Ok(Fleet { can_sign: true, ..fleet });
-            }
-            (Some(token), None) => keyring::write(&self.keyring.file(name, FIRST_TOKEN), &token)?,
-            (None, _) => {}
-        }
-        Ok(view::of_ledger(&ledger, &self.keyring))
-    }
-
-    fn invite_creator(&self, ledger: &mut Ledger) -> Result<String, ApiError> {
-        let secret = identity_file::generate();
-        let mut invitation =
-            Invitation::new(secret.public(), clock::wall().after(CREATOR_LIFETIME));
-        invitation.lasting = Some(true);
-        invitation.tags = vec![ADMIN_TAG.parse().expect("a valid tag")];
-        self.keyring.sign(ledger, |_| Body::Invitation(invitation))?;
-        let token =
-            Token::new(ledger, secret).map_err(|e| problem::of_signing(ledger.name(), &e))?;
-        Ok(token.to_string())
     }
 
     /// Adds the fleets in the keyring to a daemon's list.

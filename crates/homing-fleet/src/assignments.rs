@@ -2,26 +2,41 @@
 
 use std::time::Duration;
 
+use homing_api::documents::FleetMember;
 use homing_api::fleet_upkeep::AssignMember;
 use homing_api::fleets::FleetChange;
-use homing_api::{ApiError, Code, HOMING};
+use homing_api::{ApiError, Code, HOMING, Plan};
 use homing_control::problem::fleet as problem;
 use homing_core::fleets::replacement;
 use homing_core::io::RosterEntry;
 use homing_os::{boxed, spelling};
-use homing_types::fleet::{Assignment, Invitation, Ledger, Notice, Party};
+use homing_types::fleet::{Assignment, Body, Invitation, Ledger, Notice, Party};
 use homing_types::{Name, NodeId, PublicKey};
 
+use crate::access::Transition;
 use crate::admin::Admin;
 use crate::desk::client::Silence;
 use crate::hearing::key_refused;
-use crate::invitations::tags;
+use crate::history::is_own;
+use crate::invitations::{describe_tags, tags};
+use crate::losses::is_dismissed;
+use crate::policy_conflict::holder;
+use crate::policy_tests::Subject;
 use crate::renaming::Renaming;
 use crate::{clock, free_names};
 
 /// How long a running member may take to use a confirmation.
 const ADOPTION_TIMEOUT: Duration = Duration::from_secs(10);
 const POLL_INTERVAL: Duration = Duration::from_millis(150);
+
+/// What an assignment changes.
+struct Reassignment<'a> {
+    member: &'a FleetMember,
+    /// The member's latest invitation or confirmation.
+    basis: &'a Notice,
+    name: Option<&'a Name>,
+    tags: Option<&'a [Name]>,
+}
 
 impl Admin<'_> {
     /// Gives a member another name, other tags or both. One that is away takes them when it returns.
@@ -33,6 +48,7 @@ impl Admin<'_> {
             return Err(ApiError::new(Code::Usage, "an assignment needs a name or tags"));
         }
         let wanted = std::slice::from_ref(&request.member);
+        let _turn = self.take_turn().await?;
         let mut ledger = self.ledger_for(request.fleet.as_deref(), wanted).await?;
         self.hear(&mut ledger).await?;
         let entries = self.whole_roster(&ledger).await?;
@@ -55,10 +71,15 @@ impl Admin<'_> {
         let is_same = (name.is_none() || name == name_of(&ledger, entry))
             && tags.iter().all(|it| Some(it) == present);
         let is_enforced = ledger.check_terms(id, entry.membership.notice()).is_err();
-        if is_same && (basis == entry.membership.notice() || is_enforced) {
-            return Ok(FleetChange { changed: false, ..self.publish(&ledger).await? });
-        }
         let claimed = name_of(&ledger, entry);
+        let mut plan = Plan::on(&(id, &claimed, present));
+        if is_same && (basis == entry.membership.notice() || is_enforced) {
+            if request.apply.dry_run {
+                return Ok(self.planned(plan, &ledger));
+            }
+            return Ok(self.applied(plan, self.publish(&ledger).await?));
+        }
+
         // A name belongs to the tags of its first claimant, which may be a host that was replaced.
         let would_take_name = |other: &&RosterEntry| {
             !other.presence.online
@@ -85,6 +106,19 @@ impl Admin<'_> {
             let holds_name = member.membership.name.is_some() || claimed != entry.membership.name;
             Renaming { member: party, holds_name, new_name }.check(ledger.name(), policy)?;
         }
+
+        let change = Reassignment {
+            member,
+            basis,
+            name: name.as_ref().filter(|_| name != claimed),
+            tags: tags.as_deref().filter(|_| tags.as_ref() != present),
+        };
+        self.plan_assignment(&mut plan, &ledger, &members, &change).await;
+        if !plan.goes_ahead(&request.apply)? {
+            return Ok(self.planned(plan, &ledger));
+        }
+
+        // The member gets its new terms first, so that it is never without any.
         let Assignment { confirmation, reassignment, .. } =
             self.keyring.edit(&mut ledger, |signer| {
                 let (now, membership) = (clock::wall(), &entry.membership);
@@ -110,13 +144,40 @@ impl Admin<'_> {
             signer.make_room();
             signer.ledger.insert(clock::wall(), reassignment)
         })?;
-        let change = FleetChange { changed: true, ..self.publish(&ledger).await? };
-        if let Some(old) = member.membership.name.as_ref()
-            && name.as_ref().is_some_and(|new| new != old)
-        {
-            self.delivery.lock().notes.extend(free_names::after_rename(&ledger, old));
+        Ok(self.applied(plan, self.publish(&ledger).await?))
+    }
+
+    async fn plan_assignment(
+        &self,
+        plan: &mut Plan,
+        ledger: &Ledger,
+        members: &[FleetMember],
+        change: &Reassignment<'_>,
+    ) {
+        let subject = Subject::of_member(change.member);
+        let label = &subject.label;
+        if let Some(name) = change.name {
+            plan.change(format!("rename {label} to {name}"));
+            let old = change.member.membership.name.as_ref();
+            plan.warnings.extend(old.and_then(|old| free_names::after_rename(ledger, old)));
         }
-        Ok(change)
+        if let Some(tags) = change.tags {
+            let (new, old) = (describe_tags(tags), describe_tags(subject.party().tags));
+            plan.change(format!("give {label} {new} instead of {old}"));
+            let own = self.keyring.public_key(ledger);
+            plan.undoes.extend(undone_tags(ledger, own, change.basis, tags));
+        }
+        if !plan.changed {
+            plan.change(format!("end the earlier name and tags of {label}"));
+        }
+
+        if let Some((_, policy)) = ledger.policy() {
+            let others = members.iter().filter(|other| other.node_id != subject.node_id);
+            let others: Vec<_> = others.map(Subject::of_member).collect();
+            let mut transition = Transition::of_policy([policy; 2], &others);
+            transition.members.push([subject.clone(), subject.assigned(change.name, change.tags)]);
+            self.add_impact(plan, ledger, &transition).await;
+        }
     }
 
     /// Signs the confirmations with which the members of a delegate outlast its dismissal.
@@ -197,6 +258,38 @@ impl Admin<'_> {
             _ => error,
         }
     }
+}
+
+/// Lists the tags that another administrator has given or taken, and that `wanted` returns to what
+/// the member's invitation had.
+fn undone_tags(
+    ledger: &Ledger,
+    own: Option<PublicKey>,
+    basis: &Notice,
+    wanted: &[Name],
+) -> Vec<String> {
+    let is_its_assignment = |notice: &&Notice| {
+        matches!(notice.body(), Body::Reassignment { .. }) && notice.issued() == basis.issued()
+    };
+    let Some(signer) = ledger.notices().find(is_its_assignment).map(Notice::signer) else {
+        return Vec::new();
+    };
+    let Some(present) = basis.invitation() else { return Vec::new() };
+    let Some(first) = ledger.invitation(&present.key).and_then(Notice::invitation) else {
+        return Vec::new();
+    };
+    if is_own(ledger, own, signer) || is_dismissed(ledger, signer) {
+        return Vec::new();
+    }
+
+    let who = holder(ledger, signer);
+    let taken = first.tags.iter().filter(|tag| !present.tags.contains(tag));
+    let given = present.tags.iter().filter(|tag| !first.tags.contains(tag));
+    let returned = taken.filter(|tag| wanted.contains(tag));
+    let dropped = given.filter(|tag| !wanted.contains(tag));
+    (returned.map(|tag| format!("it would give back tag:{tag}, which {who} has taken")))
+        .chain(dropped.map(|tag| format!("it would take tag:{tag}, which {who} has given")))
+        .collect()
 }
 
 /// Returns the latest invitation or confirmation of a member, which it may not use yet.

@@ -4,14 +4,12 @@ use std::time::Duration;
 
 use homing_api::fleet_admin::{CheckUpdate, CompactFleet};
 use homing_api::fleets::FleetChange;
-use homing_api::{ApiError, Code, words};
-use homing_control::problem::fleet as problem;
+use homing_api::{ApiError, Plan, words};
 use homing_os::boxed;
 use homing_types::Wall;
 use homing_types::fleet::Ledger;
 
 use crate::admin::Admin;
-use crate::signer::Signer;
 use crate::{clock, update};
 
 impl Admin<'_> {
@@ -22,27 +20,39 @@ impl Admin<'_> {
     pub async fn compact(&self, request: &CompactFleet) -> Result<FleetChange, ApiError> {
         let mut ledger = self.ledger(request.fleet.as_deref()).await?;
         self.hear(&mut ledger).await?;
-        let Some(age) = request.forget_before_s.map(Duration::from_secs) else {
-            self.keyring.edit(&mut ledger, |signer| signer.compact(None))?;
-            return self.publish(&ledger).await;
-        };
-        let horizon = Wall(clock::wall().0.saturating_sub(Wall(0).after(age).0));
-        if !request.force {
-            return Err(self.cost_of_forgetting(&ledger, horizon).await?);
+        let before_now = |age| Wall(clock::wall().0.saturating_sub(Wall(0).after(age).0));
+        let horizon = request.forget_before_s.map(Duration::from_secs).map(before_now);
+
+        let mut after = ledger.clone();
+        self.keyring.rehearse(&mut after, |signer| signer.compact(horizon))?;
+        let mut plan = Plan::on(&ledger.digest().0);
+        if after.digest() != ledger.digest() {
+            let [from, to] = [&ledger, &after].map(|it| words::bytes(it.usage().bytes as u64));
+            plan.change(format!("compact the ledger from {from} to {to}"));
         }
-        self.keyring.edit(&mut ledger, |signer| signer.compact(Some(horizon)))?;
-        self.send(&ledger, &[], true).await
+        if let Some(horizon) = horizon {
+            plan.change(format!("forget the removals and revocations from before {horizon}"));
+            plan.undoes.push(self.cost_of_forgetting(&ledger, &after, horizon).await?);
+        }
+        if !plan.goes_ahead(&request.apply)? {
+            return Ok(self.planned(plan, &ledger));
+        }
+
+        self.keyring.edit(&mut ledger, |signer| signer.compact(horizon))?;
+        let change = match horizon {
+            Some(_) => self.send(&ledger, &[], true).await?,
+            None => self.publish(&ledger).await?,
+        };
+        Ok(self.applied(plan, change))
     }
 
-    /// Returns the refusal that says what a horizon would end.
+    /// Says what a horizon would end.
     async fn cost_of_forgetting(
         &self,
         ledger: &Ledger,
+        after: &Ledger,
         horizon: Wall,
-    ) -> Result<ApiError, ApiError> {
-        let (fleet, mut after) = (ledger.name(), ledger.clone());
-        let compacted = Signer::new(&mut after, &self.keyring.key(fleet)?).compact(Some(horizon));
-        compacted.map_err(|error| problem::of_signing(fleet, &error))?;
+    ) -> Result<String, ApiError> {
         let ended = ledger.invitations().filter(|(notice, invitation)| {
             notice.signed() < horizon
                 && invitation.expires > clock::wall()
@@ -59,12 +69,10 @@ impl Admin<'_> {
             }
             _ => "an unknown number of members".to_owned(),
         };
-        let message = format!("this ends {invitations} and {members} of fleet {fleet}");
-        Ok(ApiError::new(Code::WouldUndo, message)
-            .why(format!(
-                "the removals and revocations from before {horizon} are forgotten, so invitations \
-                 and confirmations from before then stop working"
-            ))
-            .hint("choose a longer time, or accept this with --yes (in the API: force)"))
+        Ok(format!(
+            "this ends {invitations} and {members} of fleet {}, because invitations and \
+             confirmations from before {horizon} stop working",
+            ledger.name()
+        ))
     }
 }

@@ -1,7 +1,7 @@
 //! Reads and ends a relay's doubt that its list of members is complete.
 
 use homing_api::fleets::FleetChange;
-use homing_api::{ApiError, Code, HOMING};
+use homing_api::{ApiError, Apply, Code, HOMING, Plan};
 use homing_control::problem::fleet as problem;
 use homing_os::boxed;
 use homing_types::Name;
@@ -14,7 +14,11 @@ impl Admin<'_> {
     ///
     /// It fails with `relay_unavailable` if none answers.
     #[boxed]
-    pub async fn declare_complete(&self, fleet: Option<&str>) -> Result<FleetChange, ApiError> {
+    pub async fn declare_complete(
+        &self,
+        fleet: Option<&str>,
+        apply: &Apply,
+    ) -> Result<FleetChange, ApiError> {
         let mut ledger = self.ledger(fleet).await?;
         self.hear(&mut ledger).await?;
         if !self.keyring.public_key(&ledger).is_some_and(|key| ledger.may_administer(key)) {
@@ -24,13 +28,23 @@ impl Admin<'_> {
             )
             .hint("run the command on the machine with the fleet key"));
         }
+
+        let mut plan = Plan::on(&ledger.relays());
+        for desk in self.desks(ledger.id()).iter().filter(|desk| desk.is_incomplete) {
+            plan.change(format!("tell relay {} that it lacks no member", desk.relay.authority()));
+        }
+        if !plan.goes_ahead(apply)? {
+            return Ok(self.planned(plan, &ledger));
+        }
+
+        // A relay that had lost the fleet has its doubt only once it has the ledger again.
         let change = self.publish(&ledger).await?;
-        let changed = self.end_doubts(&ledger).await.ok_or_else(|| {
+        plan.changed = self.end_doubts(&ledger).await.ok_or_else(|| {
             let message = format!("the relays of fleet {} do not answer", ledger.name());
             ApiError::new(Code::RelayUnavailable, message)
                 .hint(format!("{HOMING} fleet relay list"))
         })?;
-        Ok(FleetChange { changed, ..change })
+        Ok(self.applied(plan, change))
     }
 
     /// Returns whether any relay was in doubt, or `None` if they could not be told.

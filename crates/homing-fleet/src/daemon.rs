@@ -2,7 +2,7 @@
 
 use async_trait::async_trait;
 use homing_api::documents::{
-    Aliases, ApplyUpdate, CallMap, CallMapQuery, CheckUpdate, FleetChange, FleetLedgers,
+    Aliases, ApplyUpdate, CallMap, CallMapQuery, CheckUpdate, FleetChange, FleetLedgers, FleetList,
     FleetLosses, FleetMembers, FleetMemberships, FleetServices, Info, JoinFleet, JoinedFleet,
     Status, TrustList,
 };
@@ -23,6 +23,8 @@ pub trait Daemon: Sync {
     async fn trust_list(&self) -> Result<TrustList, ApiError>;
     /// Gathers who has called whom.
     async fn call_map(&self, query: &CallMapQuery) -> Result<CallMap, ApiError>;
+    /// Lists its fleets.
+    async fn fleets(&self) -> Result<FleetList, ApiError>;
     /// Joins a fleet.
     async fn join_fleet(&self, request: &JoinFleet) -> Result<JoinedFleet, ApiError>;
     /// Exports the ledgers of its fleets.
@@ -77,6 +79,10 @@ macro_rules! implement_daemon {
 
                 async fn join_fleet(&self, request: &JoinFleet) -> Result<JoinedFleet, ApiError> {
                     Self::join_fleet(self, request).await
+                }
+
+                async fn fleets(&self) -> Result<FleetList, ApiError> {
+                    Self::fleets(self).await
                 }
 
                 async fn export_fleets(&self) -> Result<FleetLedgers, ApiError> {

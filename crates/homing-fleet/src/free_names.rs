@@ -13,29 +13,30 @@ use homing_types::fleet::{Invitation, Ledger, Policy, Rule};
 use homing_types::{Name, PublicKey};
 
 use crate::admin::Admin;
+use crate::ending::Ending;
 use crate::policy_review::named;
-use crate::removals::Plan;
 
 const ANY_MEMBER: &str = "any member that takes it, whatever its tags,";
 
 impl Admin<'_> {
-    /// Warns of the names that a plan frees, unless they pass to a standby with the same tags.
+    /// Warns of the names that a change frees, unless they pass to a standby with the same tags.
     pub(crate) async fn warn_of_freed_names(
         &self,
-        plan: &mut Plan,
+        ending: &mut Ending,
         roster: &FleetMembers,
         revoked: Option<PublicKey>,
     ) {
-        let exposed = unreserved(&plan.ledger, revoked);
-        let leaving = roster.members.iter().filter(|it| plan.removed.contains(&it.node_id));
+        let exposed = unreserved(&ending.ledger, revoked);
+        let leaving = roster.members.iter().filter(|it| ending.removed.contains(&it.node_id));
         let held =
             leaving.filter_map(|it| Some((it.membership.name.as_ref()?, &it.membership.tags)));
         let freed: Vec<_> = held.filter(|(name, _)| exposed.contains(*name)).collect();
         if freed.is_empty() {
             return;
         }
-        let mut staying = self.signed_roster(&plan.ledger).await.ok().flatten().unwrap_or_default();
-        staying.retain(|it| !plan.removed.contains(&it.membership.node_id()));
+        let mut staying =
+            self.signed_roster(&ending.ledger).await.ok().flatten().unwrap_or_default();
+        staying.retain(|it| !ending.removed.contains(&it.membership.node_id()));
         for (name, tags) in freed {
             let tags: Vec<Name> = tags.iter().filter_map(|tag| tag.parse().ok()).collect();
             let is_claimant = |it: &&RosterEntry| it.membership.name.as_ref() == Some(name);
@@ -48,14 +49,14 @@ impl Admin<'_> {
                 None if claimants.is_empty() => ANY_MEMBER.to_owned(),
                 None => continue,
             };
-            plan.warnings.push(describe(&plan.ledger, name, &heir));
-            plan.frees_names = true;
+            ending.warnings.push(describe(&ending.ledger, name, &heir));
+            ending.needs_review = true;
         }
     }
 
     /// Describes the free names in the policy that the holder of an ordinary token could take.
     #[boxed]
-    pub async fn free_names(&self, ledger: &Ledger) -> Vec<String> {
+    pub(crate) async fn free_names(&self, ledger: &Ledger) -> Vec<String> {
         let mut names = unreserved(ledger, None);
         if names.is_empty() || self.keyring.invite_limits(ledger).is_some() {
             return Vec::new();

@@ -222,7 +222,8 @@ fn assigned(notice: &Notice, confirmations: &[Notice]) -> Option<String> {
 fn invited(invitation: &Invitation) -> String {
     let tags: String = invitation.tags.iter().map(|tag| format!(" tag:{tag}")).collect();
     let tags = if tags.is_empty() { String::new() } else { format!(" for{tags}") };
-    format!("created invitation {}{tags}", short_key(&invitation.key))
+    let label = invitation.label.as_ref().map_or_default(|label| format!(" ({})", label.name));
+    format!("created invitation {}{label}{tags}", short_key(&invitation.key))
 }
 
 fn named(names: &Names, members: &[NodeId]) -> Option<String> {

@@ -2,7 +2,7 @@
 
 use homing_api::fleet_admin::{CheckUpdate, FleetLosses};
 use homing_api::fleets::FleetChange;
-use homing_api::{ApiError, Code, HOMING};
+use homing_api::{ApiError, Apply, Code, HOMING, Plan, words};
 use homing_control::problem::fleet as problem;
 use homing_os::boxed;
 use homing_types::fleet::Ledger;
@@ -19,19 +19,18 @@ pub(crate) struct DelegateFile {
     pub(crate) update: String,
 }
 
-/// An import that has been examined, and that [`Admin::finish_import`] performs.
-#[derive(Debug)]
-pub struct Import {
+/// An import that has been examined.
+struct Import {
     /// What is in force here and would be undone.
-    pub undone: FleetLosses,
+    undone: FleetLosses,
     /// What the update holds, but is void here because its signer was revoked or replaced.
-    pub left_out: FleetLosses,
-    /// Whether to sign that again. It is off at first, because a thief may have signed it.
-    pub signs_left_out: bool,
+    left_out: FleetLosses,
     /// Whether the keyring's key can sign removals, revocations and the policy again.
-    pub can_repair: bool,
+    can_repair: bool,
     /// Whether it is the fleet key, which can also keep confirmations.
-    pub has_fleet_key: bool,
+    has_fleet_key: bool,
+    /// Whether the keyring or the daemon lacks something of it.
+    has_news: bool,
     update: Ledger,
     before: Ledger,
     new_key: Option<IdentityKey>,
@@ -39,25 +38,38 @@ pub struct Import {
 }
 
 impl Admin<'_> {
-    /// Imports an update or the contents of a delegate key file, unless that undoes something.
+    /// Imports an update or the contents of a delegate key file, which must be for `fleet`.
+    ///
+    /// With consent to what it undoes, the keyring's key signs that again as far as it can. What a
+    /// revoked key has signed is adopted only with `sign_again`, because that may be a thief's.
     #[boxed]
-    pub async fn import(&self, text: &str) -> Result<FleetChange, ApiError> {
-        self.import_for(None, text).await
-    }
-
-    /// Works like [`Admin::import`], but refuses a text that is not for `fleet`.
-    #[boxed]
-    pub async fn import_for(
+    pub async fn import(
         &self,
         fleet: Option<&str>,
         text: &str,
+        sign_again: bool,
+        apply: &Apply,
     ) -> Result<FleetChange, ApiError> {
-        self.finish_import(&self.plan_import(fleet, text).await?, false).await
+        let import = self.examine(fleet, text).await?;
+        let signs_left_out = sign_again && import.can_repair;
+        let mut plan = import.plan(signs_left_out);
+        let goes_ahead = plan.goes_ahead(apply).map_err(|error| match error.code {
+            Code::WouldUndo => {
+                problem::would_undo(import.update.name(), &import.undone, import.can_repair)
+            }
+            _ => error,
+        })?;
+        if !goes_ahead {
+            return Ok(self.planned(plan, &import.before));
+        }
+
+        let change = self.store(&import, signs_left_out, apply.force).await?;
+        plan.changed = change.changed;
+        Ok(self.applied(plan, change))
     }
 
-    /// Examines an update or the contents of a delegate key file, and changes nothing.
     #[boxed]
-    pub async fn plan_import(&self, fleet: Option<&str>, text: &str) -> Result<Import, ApiError> {
+    async fn examine(&self, fleet: Option<&str>, text: &str) -> Result<Import, ApiError> {
         let (key, update) = parse(text)?;
         expect_fleet(&update, fleet)?;
         let is_stored = self.keyring.ledgers()?.iter().any(|stored| stored.id() == update.id());
@@ -82,10 +94,13 @@ impl Admin<'_> {
         }
         let stored_key = self.keyring.public_key(&update).filter(|_| is_stored);
         let signer = key.as_ref().map(IdentityKey::public).or(stored_key);
+        let followed = self.daemon_ledger(update.id()).await?;
+        let is_news_to_daemon = self.daemon.is_some()
+            && followed.is_none_or(|theirs| after.notices().any(|it| !theirs.contains(it.id())));
         Ok(Import {
+            has_news: is_news_to_daemon || after.digest() != before.digest(),
             undone,
             left_out: losses::left_out(&update, &after),
-            signs_left_out: false,
             can_repair: signer.is_some_and(|key| after.may_administer(key)),
             has_fleet_key: signer == Some(after.root()),
             new_key: key.filter(|key| Some(key.public()) != stored_key),
@@ -95,18 +110,15 @@ impl Admin<'_> {
         })
     }
 
-    /// Stores and publishes an import. It fails with `would_undo` if it undoes something, unless it
-    /// is `confirmed`; in that case the keyring's key signs again whatever it can.
+    /// Stores and publishes an import.
     #[boxed]
-    pub async fn finish_import(
+    async fn store(
         &self,
         import: &Import,
+        signs_left_out: bool,
         confirmed: bool,
     ) -> Result<FleetChange, ApiError> {
         let Import { undone, update, before, new_key, .. } = import;
-        if !confirmed && !undone.descriptions.is_empty() {
-            return Err(problem::would_undo(update.name(), undone, import.can_repair));
-        }
         if let Some(key) = new_key {
             self.keyring.import(key, update, before)?;
         } else if !import.is_stored {
@@ -119,7 +131,7 @@ impl Admin<'_> {
                 let ids = undone.confirmations.iter().filter_map(|text| roster::decode_id(text));
                 signer.make_good(before, &ids.collect::<Vec<_>>())?;
             }
-            if import.signs_left_out {
+            if signs_left_out {
                 signer.repair(update)?;
             }
             signer.make_room();
@@ -135,7 +147,47 @@ impl Admin<'_> {
     }
 }
 
-fn parse(text: &str) -> Result<(Option<IdentityKey>, Ledger), ApiError> {
+impl Import {
+    fn plan(&self, signs_left_out: bool) -> Plan {
+        let mut plan = Plan::on(&self.before.digest().0);
+        let fleet = self.update.name();
+        if self.new_key.is_some() {
+            plan.change(format!("store a delegate's key for fleet {fleet}"));
+        }
+        if self.has_news || !self.undone.descriptions.is_empty() {
+            plan.change(format!("import and publish changes to fleet {fleet}"));
+        }
+
+        if !self.undone.descriptions.is_empty() {
+            let what = self.undone.descriptions.join("; ");
+            let kept = if self.has_fleet_key { self.undone.confirmations.len() } else { 0 };
+            match self.undone.members.len() - kept {
+                _ if !self.can_repair => plan.warnings.push(format!("this undoes {what}")),
+                0 => plan.notes.push(format!("signed again: {what}")),
+                lost => plan.warnings.push(format!(
+                    "this affects {what}. This key cannot keep {}, and signs the rest again",
+                    words::count(lost, "membership")
+                )),
+            }
+            plan.undoes.clone_from(&self.undone.descriptions);
+        }
+
+        let left_out = self.left_out.descriptions.join("; ");
+        if !left_out.is_empty() && signs_left_out {
+            plan.change("adopt what a revoked or replaced key has signed");
+            plan.notes.push(format!("signed again: {left_out}"));
+        } else if !left_out.is_empty() {
+            let advice =
+                if self.can_repair { ". To adopt them, repeat with --sign-again" } else { "" };
+            plan.warnings.push(format!(
+                "left out, because a revoked or replaced key signed them: {left_out}{advice}"
+            ));
+        }
+        plan
+    }
+}
+
+pub(crate) fn parse(text: &str) -> Result<(Option<IdentityKey>, Ledger), ApiError> {
     let Ok(file) = serde_json::from_str::<DelegateFile>(text) else {
         return Ok((None, update::ledger(text)?));
     };

@@ -1,31 +1,23 @@
-//! Creates, extends and closes invitations, and finds the one that a user names.
+//! Extends and closes invitations, and finds the one that a user names.
 
 use std::collections::BTreeSet;
 use std::net::SocketAddr;
 use std::time::Duration;
 
-use homing_api::agent::Info;
-use homing_api::documents::{FleetMember, FleetMembers, InviteRequest, Invited};
+use homing_api::documents::{FleetMember, FleetMembers};
 use homing_api::fleet_admin::{CloseInvitation, ExtendInvitation, ExtendedInvitation};
 use homing_api::fleets::FleetChange;
-use homing_api::{ApiError, Code, HOMING, Schema};
-use homing_control::problem::fleet as problem;
-use homing_core::io::PeerHint;
-use homing_home::config::peer_hint;
-use homing_home::identity_file;
-use homing_os::{boxed, pasted, spelling};
-use homing_types::fleet::limits::{NEVER, TOKEN_PEERS_MAX};
-use homing_types::fleet::{
-    Body, Invitation, Ledger, NamePattern, Notice, Token, UseLimit, short_key,
-};
-use homing_types::limits::RELAYS_MAX;
-use homing_types::{Name, NodeId, PublicKey, RelayRef, Ticket, Wall};
+use homing_api::{ApiError, Code, HOMING, Plan, Schema};
+use homing_os::{boxed, spelling};
+use homing_types::fleet::limits::NEVER;
+use homing_types::fleet::{Body, Invitation, Ledger, NamePattern, Notice, Token, short_key};
+use homing_types::{Name, NodeId, PublicKey, RelayRef, Wall};
 
 use crate::admin::{Admin, expect_fleet, is_prefix, only};
 use crate::relays::for_token;
-use crate::routes::{token_hosts, token_stand_ins};
+use crate::routes::token_stand_ins;
 use crate::startup::parse_token;
-use crate::{clock, inviters, view};
+use crate::{clock, view};
 
 /// The join window of an invitation unless another period is requested.
 const WINDOW_DEFAULT_S: u64 = 30 * 86_400;
@@ -42,115 +34,17 @@ pub(crate) struct Named {
 }
 
 /// How long an invitation admits agents.
-struct Period {
-    expires: Wall,
+pub(crate) struct Period {
+    pub expires: Wall,
     /// The time until then, but at most [`LIFETIME_MAX_S`].
-    seconds: u64,
+    pub seconds: u64,
     /// Whether its members stay afterwards.
-    lasting: bool,
+    pub lasting: bool,
 }
 
 impl Admin<'_> {
-    /// Signs an invitation and returns its token, which is not stored anywhere.
-    #[boxed]
-    pub async fn invite(&self, request: &InviteRequest) -> Result<Invited, ApiError> {
-        Ok(self.invite_with_ledger(request).await?.0)
-    }
-
-    /// Works like [`Admin::invite`], and also returns the ledger, of which a token has only part.
-    #[boxed]
-    pub async fn invite_with_ledger(
-        &self,
-        request: &InviteRequest,
-    ) -> Result<(Invited, Ledger), ApiError> {
-        let mut ledger = self.ledger(request.fleet.as_deref()).await?;
-        let key_limits = self.keyring.invite_limits(&ledger);
-        let mut request = request.clone();
-        if let Some(limits) = &key_limits {
-            inviters::fill_in(&mut request, limits);
-        }
-        let period = Period::new(request.lifetime_s, request.window_s, request.never_expires)?;
-        self.hear(&mut ledger).await?;
-        let agent = match self.daemon {
-            Some(daemon) => Some(daemon.info().await?),
-            None => None,
-        };
-        let secret = identity_file::generate();
-        let invitation = invitation(&request, &period, secret.public(), agent.as_ref())?;
-        if let Some(limits) = &key_limits {
-            inviters::check(&invitation, limits)?;
-        } else {
-            self.follow_rebuilt_relays(&mut ledger).await?;
-        }
-        let mut relays = request.relays.clone();
-        let (mut hosts, mut tickets): (Vec<_>, Vec<_>) =
-            request.peers.iter().cloned().partition(|text| is_host(text));
-        if relays.is_empty() {
-            relays = for_token(&ledger, &secret.public());
-        }
-        if relays.is_empty() {
-            relays = self.relays_of(&ledger).await?;
-        }
-        // With a relay's node, members need not know or stay connected to this agent.
-        if !self.has_node(&relays) && request.peers.is_empty() {
-            tickets.extend(agent.and_then(|agent| agent.ticket));
-            if let Some(daemon) = self.daemon.filter(|_| relays.is_empty()) {
-                hosts = token_hosts(ledger.name(), daemon.status(None).await?);
-            }
-        }
-        let stand_ins = self.stand_ins_for(&ledger, &relays).await?;
-        let is_public = !relays.is_empty() && !self.has_node(&relays);
-        if is_public && tickets.is_empty() && hosts.is_empty() {
-            return Err(ApiError::new(Code::Usage, "the token would lead to no member")
-                .why("on public relays, new members join through a running one")
-                .hint(format!("start this agent first: {HOMING} up; or add --peer TICKET")));
-        }
-        if relays.len() > RELAYS_MAX || tickets.len() + hosts.len() > TOKEN_PEERS_MAX {
-            let message =
-                format!("a token holds at most {RELAYS_MAX} relays and {TOKEN_PEERS_MAX} peers");
-            return Err(ApiError::new(Code::Usage, message));
-        }
-        let mut peers = tickets.iter().map(|text| ticket(text)).collect::<Result<Vec<_>, _>>()?;
-        if is_public && request.peers.is_empty() {
-            // This agent's pointer finds it, long after its addresses have gone to others.
-            peers[0].direct.clear();
-        }
-        let described = view::invitation(&ledger, &invitation);
-        // Members on a relay that is not listed would be cut off from the others. A request does not
-        // change a pin, because a script may pass an old one.
-        let (mut new, listed) = (request.relays.clone(), ledger.relays());
-        new.retain(|relay| !listed.iter().any(|other| other.is_same_relay(relay)));
-        let added_relays = if new.is_empty() { new } else { self.additions(&ledger, &new).await? };
-        let displaced = self.displaced(&ledger, &added_relays);
-        let notice = self.keyring.edit(&mut ledger, |signer| {
-            if !added_relays.is_empty() {
-                signer.sign(|ledger| ledger.relay_change(&added_relays, &displaced))?;
-            }
-            signer.invite(invitation)
-        })?;
-        let invalid = |error| problem::of_signing(ledger.name(), &error);
-        let mut token = Token::for_invitation(&ledger, secret, &notice).map_err(invalid)?;
-        (token.relays, token.peers, token.hosts) = (relays, peers, hosts);
-        token.stand_ins = stand_ins;
-        self.keyring.remember_dns_names(ledger.name(), &token.hosts)?;
-        self.publish(&ledger).await?;
-        if is_public && request.peers.is_empty() {
-            // The token leads to this agent, which has the ledger.
-            token.shorten();
-        }
-        let token = self.text_of(token);
-        let invited = Invited {
-            schema: Schema::new(),
-            token,
-            invitation: described,
-            lasting: period.lasting,
-            added_relays,
-        };
-        Ok((invited, ledger))
-    }
-
     /// Lists the addresses of the members that stand in for a token's relays, if an agent runs here.
-    async fn stand_ins_for(
+    pub(crate) async fn stand_ins_for(
         &self,
         ledger: &Ledger,
         relays: &[RelayRef],
@@ -165,9 +59,10 @@ impl Admin<'_> {
 
     /// Writes a token whose invitation has just been published. A relay that has missed that may not
     /// know the fleet, and then learns its policy and delegates from the first member's token.
-    fn text_of(&self, mut token: Token) -> String {
-        let receipts = &self.delivery.lock().receipts;
-        let is_informed = |relay| receipts.iter().any(|it| it.relay.is_same_relay(relay));
+    pub(crate) fn text_of(&self, mut token: Token) -> String {
+        let mut desks = self.desks(token.ledger().id());
+        desks.retain(|desk| desk.ledger.contains(token.notice().id()));
+        let is_informed = |relay| desks.iter().any(|desk| desk.relay.is_same_relay(relay));
         if !token.relays.is_empty() && token.relays.iter().all(is_informed) {
             token.shorten();
         }
@@ -193,16 +88,32 @@ impl Admin<'_> {
                 .why("its signer's key was revoked, or replaced after the invitation had ended")
                 .hint(format!("create a new one: {HOMING} fleet invite {}", ledger.name())));
         }
-        let changed =
-            period.expires > invitation.expires || (period.lasting && !invitation.is_lasting());
-        if changed {
+
+        let id = short_key(&invitation.key);
+        let mut plan = Plan::on(&notice.bytes());
+        if period.expires > invitation.expires || (period.lasting && !invitation.is_lasting()) {
+            plan.change(format!(
+                "extend invitation {id} until {}",
+                period.expires.max(invitation.expires)
+            ));
             // Compaction drops a closure once its invitation has ended.
             if ledger.invitation(&invitation.key).is_none() && !ledger.is_closed(&invitation.key) {
-                let id = short_key(&invitation.key);
-                self.delivery.lock().notes.push(format!(
+                plan.notes.push(format!(
                     "the fleet no longer listed invitation {id}; if it was closed, it is open again"
                 ));
             }
+        }
+        if !plan.goes_ahead(&request.apply)? {
+            return Ok(ExtendedInvitation {
+                schema: Schema::new(),
+                invitation: view::invitation(&ledger, &invitation),
+                lasting: invitation.is_lasting(),
+                token: None,
+                change: self.planned(plan, &ledger),
+            });
+        }
+
+        if plan.changed {
             let extended = self.keyring.edit(&mut ledger, |signer| {
                 signer.extend(&notice, period.expires, period.lasting)
             })?;
@@ -219,7 +130,7 @@ impl Admin<'_> {
             new.stand_ins = if stand_ins.is_empty() { old.stand_ins } else { stand_ins };
             new
         };
-        let change = FleetChange { changed, ..self.publish(&ledger).await? };
+        let change = self.applied(plan, self.publish(&ledger).await?);
         Ok(ExtendedInvitation {
             schema: Schema::new(),
             invitation: view::invitation(&ledger, &invitation),
@@ -235,19 +146,39 @@ impl Admin<'_> {
         let named = self.named(request.fleet.as_deref(), &request.invitation).await?;
         let (notice, _) = named.invitation()?;
         let Named { mut ledger, roster, key, .. } = named;
-        let changed = !ledger.is_closed(&key);
-        if changed && !roster.complete {
-            return Err(self.members_unknown(&ledger));
+
+        let mut plan = Plan::on(&notice.bytes());
+        let mut bodies = Vec::new();
+        if !ledger.is_closed(&key) {
+            bodies = self.plan_closure(&mut plan, &ledger, &notice, &roster)?;
         }
-        if changed {
-            self.require_complete(ledger.name())?;
-            let bodies = closure(&notice, &roster, &[]);
-            self.keyring.edit(&mut ledger, |signer| signer.sign_all(bodies))?;
+        if !plan.goes_ahead(&request.apply)? {
+            return Ok(self.planned(plan, &ledger));
         }
-        Ok(FleetChange { changed, ..self.publish(&ledger).await? })
+        self.keyring.edit(&mut ledger, |signer| signer.sign_all(bodies))?;
+        Ok(self.applied(plan, self.publish(&ledger).await?))
     }
 
-    /// Finds an invitation by its token or a prefix of its ID, or a delegate by its name or key.
+    /// Adds the closure of an invitation to a plan, and returns what to sign. A closure lists the
+    /// members that stay, so it fails unless all are known.
+    pub(crate) fn plan_closure(
+        &self,
+        plan: &mut Plan,
+        ledger: &Ledger,
+        notice: &Notice,
+        roster: &FleetMembers,
+    ) -> Result<Vec<Body>, ApiError> {
+        if !roster.complete {
+            return Err(self.members_unknown(ledger));
+        }
+        self.require_complete(ledger.name())?;
+        let id = notice.invitation().map_or_default(|invitation| short_key(&invitation.key));
+        plan.change(format!("close invitation {id}; its members stay"));
+        plan.losses.push(format!("whoever has the token of {id}: joining the fleet"));
+        Ok(closure(notice, roster, &[]))
+    }
+
+    /// Finds an invitation by its token, its label or a prefix of its ID, or a delegate by its name or key.
     pub(crate) async fn named(&self, fleet: Option<&str>, text: &str) -> Result<Named, ApiError> {
         let token = text.contains(Token::PREFIX).then(|| parse_token(text)).transpose()?;
         token.iter().try_for_each(|token| expect_fleet(token.ledger(), fleet))?;
@@ -300,6 +231,14 @@ fn find(ledger: &Ledger, roster: &FleetMembers, text: &str) -> Result<PublicKey,
     let by_name = ledger.delegates().filter(|(_, name)| name.as_str() == text).map(|(key, _)| *key);
     let all: BTreeSet<_> =
         keys.filter(|key| is_prefix(text, &key.to_string())).chain(by_name).collect();
+
+    // A label stands for the latest invitation that has it.
+    if all.is_empty()
+        && let Some((_, latest)) = labelled(ledger, text).max_by_key(|(notice, _)| notice.issued())
+    {
+        return Ok(latest.key);
+    }
+
     // A full ID may belong to an invitation that was signed elsewhere and is not known yet.
     only(all.into_iter()).or_else(|| text.parse().ok()).ok_or_else(|| {
         let fleet = ledger.name();
@@ -311,6 +250,16 @@ fn find(ledger: &Ledger, roster: &FleetMembers, text: &str) -> Result<PublicKey,
             "{HOMING} fleet show {fleet}; to remove one member: {HOMING} fleet remove AGENT"
         ))
     })
+}
+
+/// Lists the invitations that have a label, whether or not they are still open.
+pub(crate) fn labelled<'l>(
+    ledger: &'l Ledger,
+    label: &'l str,
+) -> impl Iterator<Item = (&'l Notice, &'l Invitation)> {
+    let has_it =
+        move |it: &Invitation| it.label.as_ref().is_some_and(|it| it.name.as_str() == label);
+    ledger.invitations().filter(move |(_, invitation)| has_it(invitation))
 }
 
 /// Lists the members that joined with an invitation.
@@ -331,7 +280,11 @@ pub(crate) fn closure(notice: &Notice, roster: &FleetMembers, leaving: &[NodeId]
 }
 
 impl Period {
-    fn new(lifetime_s: Option<u64>, window_s: Option<u64>, never: bool) -> Result<Self, ApiError> {
+    pub(crate) fn new(
+        lifetime_s: Option<u64>,
+        window_s: Option<u64>,
+        never: bool,
+    ) -> Result<Self, ApiError> {
         let (seconds, lasting) = match (lifetime_s, window_s, never) {
             (None, window_s, false) => (window_s.unwrap_or(WINDOW_DEFAULT_S), true),
             (Some(seconds), None, false) => (seconds, false),
@@ -351,40 +304,6 @@ impl Period {
     }
 }
 
-fn invitation(
-    request: &InviteRequest,
-    period: &Period,
-    key: PublicKey,
-    agent: Option<&Info>,
-) -> Result<Invitation, ApiError> {
-    if request.counter.is_some() && request.uses.is_none() {
-        return Err(ApiError::new(Code::Usage, "counter requires uses")
-            .hint("set uses to the number of agents that may join, or omit counter"));
-    }
-    let mut invitation = Invitation::new(key, period.expires);
-    invitation.lasting = period.lasting.then_some(true);
-    invitation.tags = tags(&request.tags)?;
-    invitation.uses = request.may_use.clone();
-    invitation.offers = request.may_offer.clone();
-    invitation.ephemeral = request.ephemeral.then_some(true);
-    invitation.names = request.name.as_deref().map(name_pattern).transpose()?;
-    if let Some(count) = request.uses {
-        let counter = request.counter.or(agent.map(|agent| agent.public_key)).ok_or_else(|| {
-            ApiError::new(Code::DaemonNotRunning, "a use limit requires an agent to count the uses")
-                .hint(format!(
-                    "pass a member's public key to --counter, or start this agent: {HOMING} up"
-                ))
-        })?;
-        invitation.limit = Some(UseLimit { count, counter });
-        // The counter also signs renewals, and members should outlive it.
-        invitation.lifetime_ms = invitation.lifetime_ms.max(period.seconds * 1_000);
-    }
-    if let Some(seconds) = request.membership_lifetime_s {
-        invitation.lifetime_ms = seconds.saturating_mul(1_000);
-    }
-    Ok(invitation)
-}
-
 pub(crate) fn name_pattern(text: &str) -> Result<NamePattern, ApiError> {
     text.parse().map_err(|error| {
         ApiError::new(Code::Usage, format!("the name pattern is invalid: {error}"))
@@ -398,20 +317,24 @@ pub(crate) fn tags(texts: &[String]) -> Result<Vec<Name>, ApiError> {
     Ok(tags.into_iter().collect())
 }
 
+/// Describes tags as `tag:web, tag:db` or `no tags`.
+pub(crate) fn describe_tags(tags: &[Name]) -> String {
+    if tags.is_empty() {
+        return "no tags".to_owned();
+    }
+    tags.iter().map(|tag| format!("tag:{tag}")).collect::<Vec<_>>().join(", ")
+}
+
 /// Parses a tag, with or without the `tag:` prefix that policies use.
 pub(crate) fn tag(text: &str) -> Result<Name, ApiError> {
     spelling::name(text.trim_prefix("tag:"))
         .map_err(|why| ApiError::new(Code::Usage, format!("{text:?} is not a valid tag")).why(why))
 }
 
-fn is_host(text: &str) -> bool {
-    matches!(peer_hint(text), Ok(PeerHint::At { .. } | PeerHint::Named { .. }))
-}
-
-fn ticket(text: &str) -> Result<Ticket, ApiError> {
-    pasted::parse::<Ticket>(text, spelling::TICKET_PREFIX).map_err(|error| {
-        ApiError::new(Code::Usage, format!("the peer is not a valid ticket: {error}")).hint(
-            "give a member's HOST:PORT, or the ticket from `homing info --ticket` on that member",
-        )
-    })
+/// Returns whether new agents may still be able to join with an invitation.
+pub(crate) fn admits(ledger: &Ledger, key: &PublicKey) -> bool {
+    let invitation = ledger.invitation(key).and_then(|notice| notice.invitation());
+    !ledger.is_revoked(key)
+        && !ledger.is_closed(key)
+        && invitation.is_none_or(|invitation| invitation.expires > clock::wall())
 }

@@ -1,42 +1,24 @@
 //! Delegates that can only invite: their keys, their defaults and their refusals.
 
-use std::path::Path;
 use std::time::Duration;
 
 use homing_api::documents::InviteRequest;
-use homing_api::fleets::FleetChange;
 use homing_api::{ApiError, Code};
-use homing_os::boxed;
-use homing_types::Name;
-use homing_types::fleet::{Body, Invitation, InviteFault, InviteLimits, Ledger};
+use homing_types::fleet::{Invitation, InviteFault, InviteLimits, Ledger};
 
-use crate::admin::Admin;
 use crate::clock;
 use crate::invitations::{LIFETIME_MAX_S, tags};
 use crate::key_limits::describe;
 use crate::keyring::Keyring;
 
-impl Admin<'_> {
-    /// Creates a delegate key at `path` that can only invite members whose tags are all `allowed`,
-    /// and who end within `lifetime_max`.
-    #[boxed]
-    pub async fn delegate_inviting(
-        &self,
-        fleet: Option<&str>,
-        name: &Name,
-        allowed: &[String],
-        lifetime_max: Duration,
-        path: &Path,
-    ) -> Result<FleetChange, ApiError> {
-        if allowed.is_empty() || !(1..=LIFETIME_MAX_S).contains(&lifetime_max.as_secs()) {
-            let message = "a key that only invites needs a tag, and a lifetime from 1s to 3650d";
-            return Err(ApiError::new(Code::Usage, message)
-                .hint("for example: --invite-only --tag helper --max-lifetime 1h"));
-        }
-        let limits = InviteLimits::new(tags(allowed)?, lifetime_max);
-        let delegation = |key| Body::Inviter { key, name: name.clone(), limits };
-        self.add_delegate(self.ledger(fleet).await?, name, path, delegation).await
+/// Limits a key to members whose tags are all `allowed`, and who end within `lifetime_max`.
+pub(crate) fn limits(allowed: &[String], lifetime_max: Duration) -> Result<InviteLimits, ApiError> {
+    if allowed.is_empty() || !(1..=LIFETIME_MAX_S).contains(&lifetime_max.as_secs()) {
+        let message = "a key that only invites needs a tag, and a lifetime from 1s to 3650d";
+        return Err(ApiError::new(Code::Usage, message)
+            .hint("for example: --invite-only --tag helper --max-lifetime 1h"));
     }
+    Ok(InviteLimits::new(tags(allowed)?, lifetime_max))
 }
 
 impl Keyring {

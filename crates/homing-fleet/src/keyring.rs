@@ -60,6 +60,10 @@ impl Keyring {
         Self::at(home.dir().join("fleets"))
     }
 
+    pub(crate) fn dir(&self) -> &Path {
+        &self.dir
+    }
+
     /// Returns the path of a fleet's signing key.
     #[must_use]
     pub fn key_file(&self, fleet: &Name) -> PathBuf {
@@ -214,6 +218,17 @@ impl Keyring {
     ) -> Result<T, ApiError> {
         let _lock = self.lock(ledger)?;
         self.edit_locked(ledger, change)
+    }
+
+    /// Works like [`Self::edit`] on a copy of the ledger, and stores nothing.
+    pub(crate) fn rehearse<T>(
+        &self,
+        copy: &mut Ledger,
+        change: impl FnOnce(&mut Signer<'_>) -> Result<T, FleetError>,
+    ) -> Result<T, ApiError> {
+        let key = self.key(copy.name())?;
+        let mut signer = Signer::new(copy, &key);
+        change(&mut signer).map_err(|error| refusal(signer.ledger, key.public(), &error))
     }
 
     /// Replaces the fleet key. The new key is saved before the notice that announces it.

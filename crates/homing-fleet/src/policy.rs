@@ -2,21 +2,31 @@
 
 use homing_api::documents::{FleetMember, FleetPolicy, PolicyRule, PolicyVerdict, TestPolicy};
 use homing_api::fleets::{FleetChange, SetPolicy};
-use homing_api::{ApiError, Code, HOMING, Schema};
+use homing_api::{ApiError, Code, HOMING, Plan, Schema};
 use homing_os::boxed;
-use homing_types::fleet::{Action, Ledger, Policy, Rule, Selector};
+use homing_types::fleet::{Action, Ledger, Notice, Policy, Rule, Selector};
 use homing_types::permit::ExampleRequest;
 use homing_types::{Name, NodeId, Service};
 
+use crate::access::Transition;
 use crate::admin::Admin;
 use crate::history::is_own;
 use crate::invitations::tag;
 use crate::keyring::{self, POLICY};
-use crate::losses::is_dismissed;
-use crate::policy_conflict::{brings_back, ignores};
 use crate::policy_review::PolicyReview;
 use crate::policy_tests::{Known, Subject};
-use crate::{policy_conflict, policy_file};
+use crate::{policy_conflict, policy_file, view};
+
+/// A valid policy, and what is known of it.
+#[derive(Debug)]
+pub struct PolicyPlan {
+    /// The policy.
+    pub policy: Policy,
+    /// Its likely mistakes, and what signing it would do.
+    pub plan: Plan,
+    /// The number of its tests that passed. The others are about a tag that no member has.
+    pub tests_passed: usize,
+}
 
 impl Admin<'_> {
     /// Returns the current policy. Its text keeps the comments if it was written here.
@@ -25,10 +35,10 @@ impl Admin<'_> {
         let ledger = self.ledger(fleet).await?;
         let (version, policy) = current(&ledger)?;
         if self.keyring.public_key(&ledger).is_some() {
-            // A copy of this version may come back after another administrator has replaced it.
+            // `policy revert` can then return to it after another administrator has replaced it.
             let _ = self.keyring.remember_policies(&ledger);
         }
-        Ok(self.document(ledger.name(), version, policy))
+        Ok(self.document(&ledger, version, policy))
     }
 
     /// Hears from the fleet now, however recently it has answered.
@@ -38,27 +48,6 @@ impl Admin<'_> {
         let mut ledger = self.ledger(fleet).await?;
         self.hear(&mut ledger).await?;
         Ok(ledger)
-    }
-
-    /// Describes what `draft` changes, if it undoes what was signed elsewhere since the last policy
-    /// from here. It then probably comes from an outdated file.
-    #[must_use]
-    pub fn undone_by(&self, ledger: &Ledger, draft: &Policy) -> Option<String> {
-        let (notice, (_, current)) = ledger.policy_notice().zip(ledger.policy())?;
-        let seen = self.keyring.policies(ledger.name());
-        if !self.has_foreign_policy(ledger) || is_dismissed(ledger, notice.signer()) {
-            return policy_conflict::revival(ledger, &seen, self.keyring.public_key(ledger), draft);
-        }
-        let own = self.written(ledger.name()).map(|(_, policy)| policy);
-        let seen = seen.iter().rev().filter_map(|it| Some(it.policy()?.1));
-        let mut since = seen.take_while(|it| Some(*it) != own.as_ref()).chain(&own);
-        // With the same key, it may be one administrator who has restored a backup.
-        let is_other_key = !is_own(ledger, self.keyring.public_key(ledger), notice.signer());
-        let is_undone = since.any(|earlier| {
-            brings_back(draft, earlier, current)
-                || (is_other_key && ignores(draft, earlier, current))
-        });
-        policy_conflict::replacement(ledger, notice, draft).filter(|_| is_undone)
     }
 
     /// Returns whether the current policy was signed elsewhere, even if with the same key.
@@ -85,10 +74,11 @@ impl Admin<'_> {
     pub async fn list_overridden(&self, fleet: Option<&str>) -> Result<Vec<FleetPolicy>, ApiError> {
         let ledger = self.ledger(fleet).await?;
         let lost = ledger.overridden_policies().filter_map(|notice| notice.policy());
-        Ok(lost.map(|(version, policy)| self.document(ledger.name(), version, policy)).collect())
+        Ok(lost.map(|(version, policy)| self.document(&ledger, version, policy)).collect())
     }
 
-    fn document(&self, fleet: &Name, version: u32, policy: &Policy) -> FleetPolicy {
+    fn document(&self, ledger: &Ledger, version: u32, policy: &Policy) -> FleetPolicy {
+        let fleet = ledger.name();
         let source = self.written(fleet).filter(|(_, own)| own == policy).map(|(text, _)| text);
         FleetPolicy {
             schema: Schema::new(),
@@ -97,18 +87,32 @@ impl Admin<'_> {
             default: policy.default.to_string(),
             rules: (1..=policy.rules.len()).map(|number| describe(policy, number)).collect(),
             text: source.unwrap_or_else(|| policy_file::print(policy)),
+            basis: empty_plan(ledger).basis,
         }
     }
 
     /// Validates a policy, runs its tests and reviews it, against `ledger`'s fleet if there is one.
-    /// A policy that `is_draft` is also reviewed for what signing it would take away.
+    /// For a policy that `is_draft`, the plan also says what signing it would do.
     #[boxed]
-    pub async fn review_policy(
+    pub async fn plan_policy(
         &self,
         ledger: Option<&Ledger>,
         text: &str,
         is_draft: bool,
-    ) -> Result<(Policy, PolicyReview), ApiError> {
+    ) -> Result<PolicyPlan, ApiError> {
+        let mut planned = self.plan_without_grants(ledger, text, is_draft).await?;
+        if let Some(ledger) = ledger {
+            self.add_exceptions(&mut planned.plan, ledger.name(), is_draft).await;
+        }
+        Ok(planned)
+    }
+
+    async fn plan_without_grants(
+        &self,
+        ledger: Option<&Ledger>,
+        text: &str,
+        is_draft: bool,
+    ) -> Result<PolicyPlan, ApiError> {
         let (members, known) = self.known(ledger).await?;
         let policy = policy_file::accept(text, ledger.map(Ledger::name), &known)?;
         let mut review = PolicyReview::of(&policy, ledger, &members);
@@ -117,14 +121,60 @@ impl Admin<'_> {
         {
             review.check_services(&policy, &known.members, &offers.services);
         }
-        if let Some(ledger) = ledger.filter(|_| is_draft) {
+
+        let mut plan = ledger.map_or_default(empty_plan);
+        if is_draft && let Some(ledger) = ledger {
             review.check_administrators(&policy, &members);
-            if self.keyring.public_key(ledger).is_some() {
-                let is_foreign = self.has_foreign_policy(ledger);
-                review.warnings.extend(policy_conflict::discarded(ledger, is_foreign, &policy));
-            }
+            self.add_changes(&mut plan, ledger, &policy, &known.members).await;
         }
-        Ok((policy, review))
+        plan.warnings.splice(..0, review.warnings);
+        plan.notes.splice(..0, review.notes);
+        Ok(PolicyPlan { policy, plan, tests_passed: review.tests_passed })
+    }
+
+    /// Adds what signing `draft` would do.
+    async fn add_changes(
+        &self,
+        plan: &mut Plan,
+        ledger: &Ledger,
+        draft: &Policy,
+        members: &[Subject],
+    ) {
+        if ledger.has_settled_on(draft) {
+            return;
+        }
+        let Some((_, current)) = ledger.policy() else { return plan.change("set the policy") };
+
+        for difference in current.differences(draft) {
+            plan.change(difference.to_string());
+        }
+        if current == draft {
+            plan.change("end the conflict between policies");
+        } else if !plan.changed {
+            plan.change("change the policy's comments, its tests or the order of its rules");
+        }
+
+        if let Some(own) = self.keyring.public_key(ledger) {
+            let last_set = self.written(ledger.name()).map(|(_, policy)| policy);
+            plan.undoes = policy_conflict::undone(ledger, own, last_set.as_ref(), draft);
+            let is_foreign = self.has_foreign_policy(ledger);
+            plan.warnings.extend(policy_conflict::discarded(ledger, is_foreign, draft));
+        }
+        self.add_impact(plan, ledger, &Transition::of_policy([current, draft], members)).await;
+    }
+
+    /// Warns of this agent's grants that exceed the policy in force, or that would ignore a draft.
+    async fn add_exceptions(&self, plan: &mut Plan, fleet: &Name, is_draft: bool) {
+        if let Some(daemon) = self.daemon
+            && let Ok(exceptions) = daemon.exceptions(fleet).await
+        {
+            let named = exceptions.iter().filter(|exception| exception.exceeds || is_draft);
+            plan.warnings.extend(named.map(ToString::to_string));
+        } else if self.own_agent.is_some() {
+            plan.notes.push(format!(
+                "this agent's grants were not compared with the policy; once it runs: {HOMING} doctor"
+            ));
+        }
     }
 
     /// Lists a fleet's members, and what a policy's tests can rely on.
@@ -145,17 +195,33 @@ impl Admin<'_> {
     /// Signs and publishes a policy whose tests hold, unless it is in force without a conflict.
     #[boxed]
     pub async fn set_policy(&self, request: &SetPolicy) -> Result<FleetChange, ApiError> {
-        let has_tests = !policy_file::parse(&request.policy)?.tests.is_empty();
-        let mut ledger = self.ledger(request.fleet.as_deref()).await?;
-        self.hear(&mut ledger).await?;
-        let (_, known) = self.known(has_tests.then_some(&ledger)).await?;
-        let policy = policy_file::accept(&request.policy, Some(ledger.name()), &known)?;
-        let changed = !ledger.has_settled_on(&policy);
-        keyring::write(&self.keyring.file(ledger.name(), POLICY), &request.policy)?;
-        if changed {
-            self.keyring.sign(&mut ledger, |ledger| ledger.next_policy(policy))?;
+        Ok(self.set_tested_policy(request).await?.0)
+    }
+
+    /// Works like [`Admin::set_policy`], and also counts the tests that have passed.
+    #[boxed]
+    pub async fn set_tested_policy(
+        &self,
+        request: &SetPolicy,
+    ) -> Result<(FleetChange, usize), ApiError> {
+        policy_file::parse(&request.policy)?;
+        let _turn = self.take_turn().await?;
+        let mut ledger = self.hear_again(request.fleet.as_deref()).await?;
+        let PolicyPlan { policy, mut plan, tests_passed } =
+            self.plan_without_grants(Some(&ledger), &request.policy, true).await?;
+
+        let mut change = view::change(&ledger);
+        if plan.goes_ahead(&request.apply)? {
+            keyring::write(&self.keyring.file(ledger.name(), POLICY), &request.policy)?;
+            if plan.changed {
+                self.keyring.sign(&mut ledger, |ledger| ledger.next_policy(policy))?;
+            }
+            change = self.publish(&ledger).await?;
         }
-        Ok(FleetChange { changed, ..self.publish(&ledger).await? })
+
+        // Only a policy in force tells which grants exceed it.
+        self.add_exceptions(&mut plan, ledger.name(), request.apply.dry_run).await;
+        Ok((self.applied(plan, change), tests_passed))
     }
 
     /// Explains the policy's verdict, assuming that any required attestation succeeds. `exposed`
@@ -229,6 +295,12 @@ impl Admin<'_> {
         })?;
         Ok(Subject::of_member(member))
     }
+}
+
+/// Starts a plan that rests on the policy in force, and on any that conflict with it.
+fn empty_plan(ledger: &Ledger) -> Plan {
+    let policies = ledger.policy_notice().into_iter().chain(ledger.overridden_policies());
+    Plan::on(&policies.map(Notice::bytes).collect::<Vec<_>>())
 }
 
 /// Returns the request that a test names, if it names one.

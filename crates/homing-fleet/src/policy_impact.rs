@@ -1,18 +1,19 @@
-//! Finds the recent callers that a new policy would cut off.
+//! Finds the recent callers that a new policy, or new tags, would cut off.
 
 use std::cmp::Reverse;
 use std::collections::{BTreeMap, BTreeSet};
 
+use homing_api::Plan;
 use homing_api::call_map::{CallEdge, CallMap, CallMapQuery, ToolEdge};
 use homing_api::words::count;
 use homing_os::boxed;
-use homing_types::fleet::{Ledger, Policy, Verdict};
+use homing_types::fleet::{Ledger, Verdict};
 use homing_types::permit::{ExampleRequest, Filter};
 use homing_types::{Name, Service};
 
+use crate::access::Transition;
 use crate::admin::Admin;
-use crate::policy_review::{PolicyReview, named};
-use crate::policy_tests::Subject;
+use crate::policy_review::named;
 
 /// How far back calls count, which is as long as members remember them.
 const WINDOW_S: u64 = 86_400;
@@ -37,13 +38,23 @@ struct Loss<'a> {
 }
 
 impl Admin<'_> {
-    /// Adds the recent callers that `draft` would cut off to its review. That asks every member, so
-    /// signing does not wait for it.
+    /// Adds to a plan who gains and loses access, and the recent callers that are cut off.
     #[boxed]
-    pub async fn review_impact(&self, ledger: &Ledger, draft: &Policy, review: &mut PolicyReview) {
-        let Some((_, current)) = ledger.policy().filter(|(_, current)| *current != draft) else {
+    pub(crate) async fn add_impact(
+        &self,
+        plan: &mut Plan,
+        ledger: &Ledger,
+        change: &Transition<'_>,
+    ) {
+        change.compare(plan);
+
+        // Every member is asked for its calls, which a change that only opens doors can do without.
+        let [before, after] = change.policies;
+        let has_conditions =
+            after.has_limits() || after.rules.iter().any(|it| it.require.is_some());
+        if plan.losses.is_empty() && !(has_conditions && before != after) {
             return;
-        };
+        }
         let query = CallMapQuery {
             fleet: Some(ledger.id().to_string()),
             window_s: Some(WINDOW_S),
@@ -51,11 +62,10 @@ impl Admin<'_> {
         };
         if let Some(daemon) = self.daemon
             && let Ok(map) = daemon.call_map(&query).await
-            && let Ok(members) = self.members(ledger).await
         {
-            let members: Vec<_> = members.iter().map(Subject::of_member).collect();
-            review.warnings.splice(..0, warnings(ledger.name(), [current, draft], &members, &map));
-            review.notes.push(format!(
+            plan.cuts.extend(cuts(ledger.name(), change, &map));
+            plan.needs_review |= !plan.cuts.is_empty();
+            plan.notes.push(format!(
                 "it was compared with {} of the last day, as {} of {} reported them",
                 if map.truncated { "the busiest calls" } else { "the calls" },
                 map.answered,
@@ -63,29 +73,24 @@ impl Admin<'_> {
             ));
         } else {
             let note = "it was not compared with recent calls, which only a running member can do";
-            review.notes.push(note.to_owned());
+            plan.notes.push(note.to_owned());
         }
     }
 }
 
-/// Describes the calls that the first policy allows and the second does not, the most first.
-fn warnings(
-    fleet: &Name,
-    policies: [&Policy; 2],
-    members: &[Subject],
-    map: &CallMap,
-) -> Vec<String> {
-    let members: BTreeMap<_, _> = members.iter().map(|member| (member.node_id, member)).collect();
+/// Describes the calls that are allowed before the change and not after it, the most first.
+fn cuts(fleet: &Name, change: &Transition<'_>, map: &CallMap) -> Vec<String> {
+    let members: BTreeMap<_, _> = change.members.iter().map(|it| (it[0].node_id, it)).collect();
     let mut losses = BTreeMap::<_, Loss<'_>>::new();
     for (edge, tools) in map.edges_with_tools() {
         let Some(from) = members.get(&edge.from.node_id) else { continue };
         let Some(to) = members.get(&edge.to.node_id) else { continue };
         let Ok(service) = edge.service.parse::<Service>() else { continue };
-        let verdicts = policies.map(|policy| policy.decide(from.party(), to.party(), &service));
+        let verdicts = change.verdicts(from, to, &service);
         for (what, cause, calls) in refused(fleet, &verdicts, edge, &tools) {
             let loss = losses.entry((what, cause, &edge.to.tags)).or_default();
-            loss.callers.insert(&from.label);
-            loss.hosts.insert(&to.label);
+            loss.callers.insert(&from[0].label);
+            loss.hosts.insert(&to[0].label);
             loss.calls = loss.calls.saturating_add(calls);
         }
     }

@@ -7,7 +7,6 @@ use homing_api::fleet_services::FleetService;
 use homing_api::words::abridged;
 use homing_types::Service;
 use homing_types::fleet::{ADMIN_TAG, Ledger, Policy, PolicyPart, Reason, Rule, Selector};
-use serde::Serialize;
 
 use crate::policy_tests::Subject;
 
@@ -15,8 +14,8 @@ use crate::policy_tests::Subject;
 const NAMED_MAX: usize = 6;
 
 /// What the author of a valid policy should know.
-#[derive(Clone, Debug, Default, Serialize)]
-pub struct PolicyReview {
+#[derive(Clone, Debug, Default)]
+pub(crate) struct PolicyReview {
     /// Likely mistakes.
     pub warnings: Vec<String>,
     /// Limits of the policy's effect.

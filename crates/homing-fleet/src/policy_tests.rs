@@ -38,6 +38,15 @@ impl Subject {
         }
     }
 
+    /// Describes this member with another name, other tags or both.
+    pub(crate) fn assigned(&self, name: Option<&Name>, tags: Option<&[Name]>) -> Self {
+        Self {
+            name: name.or(self.name.as_ref()).cloned(),
+            tags: tags.unwrap_or(&self.tags).to_vec(),
+            ..self.clone()
+        }
+    }
+
     /// Describes a member that matches `item` and as little else as possible.
     pub(crate) fn matching(item: &Selector) -> Self {
         let unknown = Self::tagged(item.to_string(), vec![]);

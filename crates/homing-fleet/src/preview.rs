@@ -1,10 +1,10 @@
-//! Works out what a policy, a removal or a revocation would do, without signing it.
+//! `POST /v1/fleets/preview`: the dry run of a policy, a removal or a revocation.
 
 use std::time::Duration;
 
 use homing_api::documents::RevokeInvitation;
 use homing_api::fleet_preview::{FleetPreview, PreviewFleetChange};
-use homing_api::{ApiError, Code};
+use homing_api::{ApiError, Apply, Code, Plan};
 use homing_os::boxed;
 
 use crate::admin::Admin;
@@ -13,51 +13,55 @@ impl Admin<'_> {
     /// Describes the effects of one change, and signs nothing.
     #[boxed]
     pub async fn preview(&self, request: &PreviewFleetChange) -> Result<FleetPreview, ApiError> {
-        let (fleet, mut preview) = (request.fleet.as_deref(), FleetPreview::default());
+        let fleet = request.fleet.as_deref();
         if request.stolen && request.revoke.is_none() {
             return Err(ApiError::new(Code::Usage, "stolen applies only to a revocation")
                 .hint("set revoke to the relay's name"));
         }
-        let plan = match (&request.policy, &request.remove, &request.revoke, request.away_s) {
+
+        let asked = (&request.policy, &request.remove, &request.revoke, request.away_s);
+        let (change, extent) = match asked {
             (Some(text), None, None, None) => {
                 let ledger = self.ledger(fleet).await?;
-                let (draft, mut review) = self.review_policy(Some(&ledger), text, true).await?;
-                self.review_impact(&ledger, &draft, &mut review).await;
-                preview.tests = review.tests_passed as u64;
-                (preview.warnings, preview.notes) = (review.warnings, review.notes);
-                if let Some(daemon) = self.daemon {
-                    let exceptions = daemon.exceptions(ledger.name()).await?;
-                    preview.warnings.extend(exceptions.iter().map(ToString::to_string));
-                }
-                return Ok(preview);
+                let planned = self.plan_policy(Some(&ledger), text, true).await?;
+                return Ok(FleetPreview { tests: planned.tests_passed as u64, ..of(planned.plan) });
             }
             (None, Some(member), None, None) => {
-                self.plan_removal(fleet, std::slice::from_ref(member)).await?
+                self.remove_all(fleet, std::slice::from_ref(member), &Apply::DRY_RUN).await?
             }
             (None, None, Some(invitation), None) => {
-                let (fleet, invitation) = (request.fleet.clone(), invitation.clone());
-                self.plan_key_revocation(&RevokeInvitation {
-                    fleet,
-                    invitation,
+                let revocation = RevokeInvitation {
+                    fleet: request.fleet.clone(),
+                    invitation: invitation.clone(),
                     stolen: request.stolen,
-                })
-                .await?
+                    keep_members: false,
+                    apply: Apply::DRY_RUN,
+                };
+                self.revoke(&revocation).await?
             }
             (None, None, None, Some(away_s)) => {
-                self.plan_removal_of_absent(fleet, Duration::from_secs(away_s)).await?
+                self.remove_absent(fleet, Duration::from_secs(away_s), &Apply::DRY_RUN).await?
             }
             _ => {
                 return Err(ApiError::new(Code::Usage, "a preview needs exactly one change")
                     .hint("set one of policy, remove, revoke and away_s"));
             }
         };
-        if !plan.knows_members {
+
+        let mut plan = change.plan.unwrap_or_default();
+        if !extent.knows_members {
             let note = "this agent may not know all members, so others can be affected too";
-            preview.notes.push(note.to_owned());
+            plan.notes.push(note.to_owned());
         }
-        let stays_open = |id: &String| plan.closed.iter().all(|key| key.to_string() != *id);
-        preview.invitation = plan.invitation.clone().filter(stays_open);
-        (preview.removed, preview.warnings) = (plan.removed, plan.warnings);
-        Ok(preview)
+        Ok(FleetPreview { removed: change.removed, invitation: change.invitation, ..of(plan) })
+    }
+}
+
+fn of(plan: Plan) -> FleetPreview {
+    FleetPreview {
+        warnings: plan.cautions(),
+        notes: plan.notes.clone(),
+        plan: Some(plan),
+        ..FleetPreview::default()
     }
 }

@@ -7,7 +7,7 @@ use futures_util::future::join_all;
 use homing_api::documents::ApplyUpdate;
 use homing_api::fleet_admin::CheckUpdate;
 use homing_api::fleets::FleetChange;
-use homing_api::{ApiError, Code};
+use homing_api::{ApiError, Apply, Code};
 use homing_core::io::RosterEntry;
 use homing_os::boxed;
 use homing_types::fleet::{Ledger, Notice};
@@ -133,7 +133,8 @@ impl Admin<'_> {
             // The daemon would refuse the whole update for a notice with a wrong date.
             let timely = ledger.notices().filter(|it| !is_early(it));
             let update = update::encode(timely.chain(confirmations));
-            change = daemon.apply_fleet_update(&ApplyUpdate { update, force }).await?;
+            let apply = Apply { force, ..Apply::default() };
+            change = daemon.apply_fleet_update(&ApplyUpdate { update, apply }).await?;
         }
         let receipts = self.send_to_relays(ledger, confirmations).await;
         if change.confirmed_by == 0 {

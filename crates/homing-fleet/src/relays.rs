@@ -5,7 +5,7 @@ use homing_api::documents::RevokeInvitation;
 use homing_api::fleet_relays::{AddFleetRelay, FleetRelay, FleetRelays, RemoveFleetRelay};
 use homing_api::fleets::FleetChange;
 use homing_api::hint::shell_quote;
-use homing_api::{ApiError, Code, HOMING, Schema};
+use homing_api::{ApiError, Code, HOMING, Plan, Schema};
 use homing_os::boxed;
 use homing_transport::relay_node;
 use homing_types::fleet::limits::FLEET_RELAYS_MAX;
@@ -39,22 +39,42 @@ impl Admin<'_> {
         let mut ledger = self.ledger(request.fleet.as_deref()).await?;
         self.hear(&mut ledger).await?;
         let relay = &request.relay;
-        let changed = !ledger.relays().contains(relay);
-        let is_replacement = relay.is_among(&ledger.relays());
-        if changed {
-            let added = self.additions(&ledger, std::slice::from_ref(relay)).await?;
+        let label = relay.authority();
+        let replaced = ledger.relays().into_iter().find(|listed| listed.is_same_relay(relay));
+
+        let mut plan = empty_plan(&ledger);
+        let mut added = Vec::new();
+        if replaced.as_ref() != Some(relay) {
+            added = self.additions(&ledger, std::slice::from_ref(relay)).await?;
             if !request.no_check && !relay.is_among(&self.public_relays) {
                 check(relay).await?;
             }
-            let removed = self.displaced(&ledger, &added);
+            let verb = if replaced.is_some() { "replace the URL of" } else { "add" };
+            plan.change(format!("{verb} relay {label}"));
+        }
+        if let Some(old) = &replaced
+            && ((old.pin.is_some() && relay.pin.is_none())
+                || (old.quic_port.is_some() && relay.quic_port.is_none()))
+        {
+            plan.notes.push(format!(
+                "the new URL lacks the pin or the UDP port of the old one; to go back: {HOMING} \
+                 fleet relay add '{old}'"
+            ));
+        }
+        let removed = self.displaced(&ledger, &added);
+        if !plan.goes_ahead(&request.apply)? {
+            return Ok(self.planned(plan, &ledger));
+        }
+
+        if plan.changed {
             self.keyring.sign(&mut ledger, |ledger| ledger.relay_change(&added, &removed))?;
             // The new relay has not been asked yet.
             self.hearings.lock().remove(&ledger.id());
         }
-        if is_replacement {
+        if replaced.is_some() {
             self.brief_rebuilt_relay(&ledger, relay).await;
         }
-        Ok(FleetChange { changed, ..self.publish(&ledger).await? })
+        Ok(self.applied(plan, self.publish(&ledger).await?))
     }
 
     /// Returns the public relays that leave the list when `added` join it. Members use only two
@@ -103,46 +123,66 @@ impl Admin<'_> {
                 .why("members would have no way to reach each other, or to hear of a new relay")
                 .hint(format!("repair or replace the others first: {HOMING} fleet relay list")));
         }
-        let listed = ledger.relays();
-        others.retain(|relay| !listed.contains(relay));
-        self.keyring.sign(&mut ledger, |ledger| ledger.relay_change(&others, &removed))?;
-        let change = self.publish(&ledger).await?;
-        let name = confirmer_name(&removed[0]);
-        if !ledger.trusted_relays().any(|(_, trusted)| *trusted == name) {
-            return Ok(change);
-        }
+
         // A relay that has been given up must not go on confirming members.
-        if self.keyring.public_key(&ledger) != Some(ledger.root()) {
-            self.delivery.lock().notes.push(format!(
+        let mut plan = empty_plan(&ledger);
+        plan.change(format!("remove relay {}", removed[0].authority()));
+        let name = confirmer_name(&removed[0]);
+        let is_trusted = ledger.trusted_relays().any(|(_, trusted)| *trusted == name);
+        let revokes = is_trusted && self.keyring.public_key(&ledger) == Some(ledger.root());
+        if revokes {
+            plan.change("retire its key; the members that it has confirmed stay");
+        } else if is_trusted {
+            plan.notes.push(format!(
                 "the relay can still confirm members; on the machine with the fleet key: homing \
                  fleet revoke {name}"
             ));
-            return Ok(change);
         }
-        let fleet = Some(ledger.id().to_string());
-        self.revoke_invitation(&RevokeInvitation {
-            fleet,
+        if !plan.goes_ahead(&request.apply)? {
+            return Ok(self.planned(plan, &ledger));
+        }
+
+        let listed = ledger.relays();
+        others.retain(|relay| !listed.contains(relay));
+        self.keyring.sign(&mut ledger, |ledger| ledger.relay_change(&others, &removed))?;
+        let mut change = self.publish(&ledger).await?;
+        let revocation = RevokeInvitation {
+            fleet: Some(ledger.id().to_string()),
             invitation: name.to_string(),
-            stolen: false,
-        })
-        .await
+            ..RevokeInvitation::default()
+        };
+        if revokes && let Some(ending) = self.plan_relay_revocation(&revocation).await? {
+            change = self.carry_out(&ending).await?;
+        }
+        Ok(self.applied(plan, change))
     }
 
-    /// Lists a relay under the URL by which this agent reaches it, if its listed pin no longer works.
-    /// Otherwise no host could use a new token.
-    pub(crate) async fn follow_rebuilt_relays(&self, ledger: &mut Ledger) -> Result<(), ApiError> {
+    /// Finds the relays whose listed pin no longer works, by the URL with which this agent reaches them.
+    pub(crate) async fn rebuilt_relays(&self, ledger: &Ledger) -> Result<Vec<RelayRef>, ApiError> {
+        let mut rebuilt = Vec::new();
         let links = self.relay_links().await?.unwrap_or_default();
         for link in links.into_iter().filter(|link| link.connected) {
             let is_replaced = |it: &RelayRef| it.is_same_relay(&link.relay) && *it != link.relay;
             let Some(listed) = ledger.relays().into_iter().find(is_replaced) else { continue };
             if self.is_online && check(&listed).await.is_err() && check(&link.relay).await.is_ok() {
-                let label = listed.authority();
-                self.keyring.sign(ledger, |ledger| ledger.relay_change(&[link.relay], &[]))?;
-                self.hearings.lock().remove(&ledger.id());
-                let note =
-                    format!("relay {label} has a new certificate, which the fleet now lists");
-                self.delivery.lock().notes.push(note);
+                rebuilt.push(link.relay);
             }
+        }
+        Ok(rebuilt)
+    }
+
+    /// Lists relays under their new URLs. Otherwise no host could use a new token.
+    pub(crate) fn follow_rebuilt_relays(
+        &self,
+        ledger: &mut Ledger,
+        rebuilt: Vec<RelayRef>,
+    ) -> Result<(), ApiError> {
+        for relay in rebuilt {
+            let label = relay.authority();
+            let note = format!("relay {label} has a new certificate, which the fleet now lists");
+            self.keyring.sign(ledger, |ledger| ledger.relay_change(&[relay], &[]))?;
+            self.hearings.lock().remove(&ledger.id());
+            self.delivery.lock().notes.push(note);
         }
         Ok(())
     }
@@ -198,6 +238,11 @@ impl Admin<'_> {
         all.retain(|relay| !listed.contains(relay));
         Ok(all)
     }
+}
+
+/// Starts a plan that rests on the list of relays.
+pub(crate) fn empty_plan(ledger: &Ledger) -> Plan {
+    Plan::on(&ledger.relays())
 }
 
 /// Picks the listed relays for a token. Different invitations start at different relays.

@@ -5,16 +5,16 @@ use std::collections::BTreeMap;
 use homing_api::documents::RevokeInvitation;
 use homing_api::fleet_relays::AddFleetRelay;
 use homing_api::fleets::FleetChange;
-use homing_api::{ApiError, Code, HOMING};
+use homing_api::{ApiError, Apply, Code, HOMING};
 use homing_os::boxed;
 use homing_types::fleet::{Body, FleetError, Ledger, Token, confirmer_name, short_key};
 use homing_types::{Name, PublicKey, RelayRef};
 
 use crate::admin::{Admin, is_prefix};
 use crate::desk::client;
+use crate::ending::Ending;
 use crate::losses::is_dismissed;
-use crate::relays::is_named;
-use crate::removals::Plan;
+use crate::relays::{empty_plan, is_named};
 use crate::signer::Signer;
 
 impl Admin<'_> {
@@ -27,17 +27,31 @@ impl Admin<'_> {
         &self,
         fleet: Option<&str>,
         relay: Option<&str>,
+        apply: &Apply,
     ) -> Result<(FleetChange, Vec<RelayRef>), ApiError> {
         let mut ledger = self.ledger(fleet).await?;
         self.hear(&mut ledger).await?;
-        let listed = ledger.relays();
+        let mut plan = empty_plan(&ledger);
+
+        // A rebuilt relay has to be listed with its new certificate before it is asked for its key.
         let given = relay.and_then(|text| text.trim().parse::<RelayRef>().ok());
-        if let Some(relay) = given.filter(|given| has_new_pin(&ledger, given)) {
+        let given = given.filter(|given| has_new_pin(&ledger, given));
+        let mut rebuilt = self.rebuilt_relays(&ledger).await?;
+        rebuilt.retain(|relay| given.as_ref().is_none_or(|given| !given.is_same_relay(relay)));
+        for relay in given.iter().chain(&rebuilt) {
+            plan.change(format!("list and trust relay {} as it is now", relay.authority()));
+        }
+        if plan.changed && !plan.goes_ahead(apply)? {
+            return Ok((self.planned(plan, &ledger), Vec::new()));
+        }
+        if let Some(relay) = given {
             let fleet = Some(ledger.id().to_string());
-            self.add_relay(&AddFleetRelay { fleet, relay, no_check: false }).await?;
+            let request = AddFleetRelay { fleet, relay, no_check: false, apply: Apply::default() };
+            self.add_relay(&request).await?;
             self.hear(&mut ledger).await?;
         }
-        self.follow_rebuilt_relays(&mut ledger).await?;
+        self.follow_rebuilt_relays(&mut ledger, rebuilt)?;
+
         let mut relays = self.relays_of(&ledger).await?;
         relays.retain(|listed| relay.is_none_or(|text| is_named(listed, text.trim())));
         if relays.is_empty() {
@@ -47,34 +61,39 @@ impl Admin<'_> {
                 .hint(format!("add it first: {HOMING} fleet relay add URL")));
         }
         let keys = self.confirmers(&ledger, &relays).await?;
-        let is_new = keys.iter().any(|(key, _)| !ledger.is_trusted_relay(key));
         let mut predecessors = Vec::new();
         for (relay, (key, _)) in relays.iter().zip(&keys) {
+            if !ledger.is_trusted_relay(key) {
+                plan.change(format!("trust relay {} to confirm members", relay.authority()));
+            }
             predecessors.extend(earlier_keys(&ledger, relay, key));
         }
-        let changed = is_new || !predecessors.is_empty() || ledger.relays() != listed;
+        for key in predecessors.iter().map(short_key) {
+            plan.change(format!("retire the relay's key {key}"));
+            plan.notes.push(format!(
+                "the relay's earlier key is retired, and its members stay; if it was stolen: \
+                 {HOMING} fleet revoke {key} --stolen"
+            ));
+        }
+        if !plan.goes_ahead(apply)? {
+            return Ok((self.planned(plan, &ledger), relays));
+        }
+
         self.keyring.edit(&mut ledger, |signer| signer.trust_relays(keys))?;
         let mut change = self.publish(&ledger).await?;
         if !predecessors.is_empty() {
             change = self.carry_out(&self.plan_end(ledger, &predecessors, false).await?).await?;
-            self.delivery.lock().notes.extend(predecessors.iter().map(|key| {
-                format!(
-                    "the relay's earlier key is retired, and its members stay; if it was stolen: \
-                     {HOMING} fleet revoke {} --stolen",
-                    short_key(key)
-                )
-            }));
         }
-        Ok((FleetChange { changed, ..change }, relays))
+        Ok((self.applied(plan, change), relays))
     }
 
     /// Works out the revocation of a relay's keys, or returns `None` if the request names no relay.
     /// A relay's name stands for every key that it has had.
     #[boxed]
-    pub async fn plan_relay_revocation(
+    pub(crate) async fn plan_relay_revocation(
         &self,
         request: &RevokeInvitation,
-    ) -> Result<Option<Plan>, ApiError> {
+    ) -> Result<Option<Ending>, ApiError> {
         let text = request.invitation.trim().to_ascii_lowercase();
         if text.contains(Token::PREFIX) {
             return Ok(None);
@@ -99,23 +118,26 @@ impl Admin<'_> {
         ledger: Ledger,
         keys: &[PublicKey],
         is_stolen: bool,
-    ) -> Result<Plan, ApiError> {
+    ) -> Result<Ending, ApiError> {
         let roster = self.roster(&ledger).await?;
         let entries = self.signed_roster(&ledger).await?.unwrap_or_default();
-        let mut plan = Plan::new(ledger, &roster);
+        let mut ending = Ending::new(ledger, &roster);
+        ending.is_of_relay = true;
+        ending.needs_review = is_stolen;
         for &key in keys {
-            plan.retain(&roster, &entries, key);
-            let end = if is_stolen { plan.ledger.dismissal(key) } else { Body::Retirement { key } };
-            plan.bodies.push(end);
+            ending.retain(&roster, &entries, key);
+            let end =
+                if is_stolen { ending.ledger.dismissal(key) } else { Body::Retirement { key } };
+            ending.bodies.push(end);
         }
-        let fleet = plan.ledger.name();
+        let fleet = ending.ledger.name();
         if is_stolen {
-            plan.warnings.push(format!(
+            ending.warnings.push(format!(
                 "of the members that the relay confirmed, only those stay that are listed now; \
                  check them for strangers: {HOMING} fleet members {fleet}"
             ));
         } else {
-            plan.warnings.extend(keys.iter().map(|key| {
+            ending.warnings.extend(keys.iter().map(|key| {
                 format!(
                     "this does not stop a thief of the relay's key; if it was stolen: {HOMING} \
                      fleet revoke {} --stolen",
@@ -123,7 +145,7 @@ impl Admin<'_> {
                 )
             }));
         }
-        Ok(plan)
+        Ok(ending)
     }
 
     /// Asks relays for their keys, and returns one for each, with its name as a delegate.

@@ -13,7 +13,8 @@ use crate::keyring::Keyring;
 use crate::{roster, update};
 
 /// Describes a fleet without this agent's membership.
-pub(crate) fn of_ledger(ledger: &Ledger, keyring: &Keyring) -> api::Fleet {
+#[must_use]
+pub fn of_ledger(ledger: &Ledger, keyring: &Keyring) -> api::Fleet {
     api::Fleet {
         schema: Schema::new(),
         name: ledger.name().clone(),
@@ -120,6 +121,7 @@ pub(crate) fn invitation(ledger: &Ledger, invitation: &Invitation) -> api::Invit
         expires: Stamp(invitation.expires),
         uses: invitation.limit.as_ref().map(|limit| limit.count),
         ephemeral: invitation.ephemeral == Some(true),
+        label: invitation.label.as_ref().map(|label| label.name.clone()),
     }
 }
 
@@ -134,6 +136,7 @@ pub fn change(ledger: &Ledger) -> api::FleetChange {
         published: false,
         confirmed_by: 0,
         update: update::encode(ledger.notices()),
+        plan: None,
     }
 }
 

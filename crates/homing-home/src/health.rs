@@ -68,7 +68,7 @@ items! {
         "this agent's address has been retired", "that cannot be undone, so stop this daemon: " HOMING " down";
     "key_replaced" Error after 0, None,
         "this agent's key has been replaced",
-        "to run the agent here: " HOMING " key issue --root FILE, then: " HOMING " restart";
+        "to run the agent here: " HOMING " key issue --root FILE --renew, then: " HOMING " restart";
     "key_epoch_missed" Error after 0, None,
         "this key shares its derived secrets with a stolen one", "then: " HOMING " restart";
     "identity_in_use" Error after 0, None,
@@ -229,6 +229,8 @@ items! {
     "services_not_exposed" Warning after 0, None,
         "services could not be exposed or saved",
         "see " HOMING " expose list; after repairing a file: " HOMING " restart";
+    "forward_failed" Warning after 0, None,
+        "a saved forward is not listening", "see " HOMING " forward list";
     "service_down" Warning after 0, None,
         "a service is down",
         "it returns by itself once it is fixed";

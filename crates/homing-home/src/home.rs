@@ -77,11 +77,12 @@ impl Home {
     /// applies `HOMING_IDENTITY` and `HOMING_SOCKET`.
     ///
     /// # Errors
-    /// [`HomeError::Unknown`] when neither `HOMING_HOME` nor `HOME` is set.
+    /// [`HomeError::Unknown`] if neither is given and the user has no home directory.
     pub fn locate(flag: Option<PathBuf>) -> Result<Self, HomeError> {
         let set = |name| std::env::var_os(name).filter(|v| !v.is_empty()).map(PathBuf::from);
         let dir = flag.or_else(|| set("HOMING_HOME"));
-        let dir = dir.or_else(|| set("HOME").map(|home| home.join(".homing")));
+        // A boot script has no `HOME`, so this also asks the user database.
+        let dir = dir.or_else(|| Some(std::env::home_dir()?.join(".homing")));
         let dir = std::path::absolute(dir.ok_or(HomeError::Unknown)?)
             .map_err(|source| HomeError::Directory { path: PathBuf::from("."), source })?;
         // The daemon may have a different working directory.
@@ -168,7 +169,13 @@ impl Home {
         self.dir.join("services.json")
     }
 
-    /// Returns the path of the changes to that list that wait for the next start.
+    /// Returns the path of the list of saved forwards.
+    #[must_use]
+    pub fn forwards(&self) -> PathBuf {
+        self.dir.join("forwards.json")
+    }
+
+    /// Returns the path of the changes to the services that wait for the next start.
     pub fn staged_services(&self) -> PathBuf {
         self.dir.join("staged.json")
     }

@@ -83,7 +83,7 @@ impl Cards {
                 .hint(format!("edit that file, then: {HOMING} restart; or {}", declared.hint)));
         }
         if self.declared.is_some() {
-            return Ok(Done { schema: Schema::new(), changed: false });
+            return Ok(Done::new(false));
         }
         // This order ensures that the file exists while the record refers to it.
         if card.is_some() {
@@ -96,7 +96,7 @@ impl Cards {
         let changed = self.exposures.missing.settle_card() || before != card;
         homing_control::own_record::wait_until(&self.agent, move |record| record.card == card)
             .await;
-        Ok(Done { schema: Schema::new(), changed })
+        Ok(Done::new(changed))
     }
 
     pub(crate) async fn published_card(&self) -> Result<PublishedCard, ApiError> {

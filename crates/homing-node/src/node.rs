@@ -97,6 +97,9 @@ pub(crate) struct Shared {
     pub(crate) dns: Option<std::net::SocketAddr>,
     pub(crate) tun: Option<Arc<Interface>>,
     pub(crate) exposures: Arc<Exposures>,
+    pub(crate) forwards: crate::forwards::Table,
+    /// Held between the plan of a change to a grant, a share or a membership, and that change.
+    pub(crate) changing: tokio::sync::Mutex<()>,
     pub(crate) attester: Arc<Attester>,
     pub(crate) cards: Cards,
     pub(crate) call_maps: homing_monitoring::call_map::Gatherer,

@@ -46,6 +46,7 @@ pub(crate) fn start_services(node: &Node) {
     if let Some(delay) = config.dht.decide_after {
         agent.spawn(homing_discovery::dht::choice::run(agent.clone(), delay));
     }
+    node.start_forwards();
     task::spawn(node.clone().keep_configured());
     agent.spawn(node.clone().publish_held_back());
 }

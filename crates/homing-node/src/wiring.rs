@@ -206,6 +206,8 @@ impl Resources {
             ),
             lan: Lan::start(&agent, self.key.clone(), config.listen.map(|it| it.ip())),
             first_join: OnceLock::new(),
+            forwards: crate::forwards::Table::default(),
+            changing: tokio::sync::Mutex::default(),
             dht_lookups: AtomicU64::default(),
             relay: self.relay,
             tun: self.tun,

@@ -52,6 +52,7 @@ pub struct Attempt {
     has_rivals: bool,
     pub(crate) first_bytes: Option<FirstBytes>,
     pub(crate) continues: bool,
+    pub(crate) is_for_tag: bool,
     pub(crate) endpoint: Option<InstanceId>,
 }
 
@@ -67,8 +68,16 @@ impl Attempt {
             has_rivals,
             first_bytes: None,
             continues: false,
+            is_for_tag: false,
             endpoint: None,
         }
+    }
+
+    /// Returns whether the call can go on with another member of a tag, so that its host should not
+    /// keep it waiting for a server that is down.
+    #[must_use]
+    pub fn is_for_tag(&self) -> bool {
+        self.is_for_tag
     }
 
     /// Returns the bytes that may follow the header of this attempt's stream.

@@ -202,6 +202,7 @@ impl Call {
         self.search.began.get_or_insert(now);
         let has_rivals = self.recipient == Recipient::AnyMember;
         let mut attempt = Attempt::new(now, self.limit.timeout, self.ends(now), has_rivals);
+        attempt.is_for_tag = self.recipient != Recipient::Peer;
         if matches!(self.recipient, Recipient::Task(_)) {
             attempt.continues = true;
             attempt.endpoint = self.endpoint;

@@ -251,7 +251,8 @@ impl Dialer {
         patience: Duration,
     ) -> Result<Result<Stream, StreamError>, ApiError> {
         self.targets.lock().note(target);
-        let header = Header::new(service.clone(), attempt.continues());
+        let header =
+            Header::new(service.clone(), attempt.continues()).for_tag(attempt.is_for_tag());
         let first = attempt.first_bytes();
         // This can wait behind a crowd at the core, and a host closes a stream that stays silent.
         let party = self.streams.party(peer, service, Direction::Out).await?;

@@ -12,6 +12,7 @@ mod outbox;
 use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
+use homing_api::drain::Work;
 use homing_control::agent::AgentHandle;
 use homing_control::events::Events;
 use homing_core::Command;
@@ -235,6 +236,9 @@ impl Drain {
 fn log_cut(cut: &Survey, reason: &str) {
     if cut.total() > 0 {
         warn!(requests = cut.total(), "{reason} with requests that are still running");
+    }
+    for Work { peer_name, service, .. } in &cut.named_idle {
+        info!(peer = peer_name, service, "closing an idle connection");
     }
     for work in &cut.named {
         let peer = work.peer_name.clone().or_else(|| work.peer.map(|peer| peer.fmt_short()));

@@ -41,12 +41,20 @@ pub struct Header {
     pub(crate) service: Service,
     #[n(2)]
     continues: Option<bool>,
+    #[n(3)]
+    is_for_tag: Option<bool>,
 }
 
 impl Header {
     /// Creates a header. A draining host may accept a stream that `continues` its work.
     pub fn new(service: Service, continues: bool) -> Self {
-        Self { service, continues: continues.then_some(true) }
+        Self { service, continues: continues.then_some(true), is_for_tag: None }
+    }
+
+    /// Says whether the caller can turn to another member of a tag.
+    #[must_use]
+    pub fn for_tag(self, is_for_tag: bool) -> Self {
+        Self { is_for_tag: is_for_tag.then_some(true), ..self }
     }
 
     /// Decodes a header.
@@ -76,6 +84,8 @@ struct Reply {
     reads: Option<u32>,
     #[n(9)]
     restarting: Option<bool>,
+    #[n(16)]
+    peer_timeout_s: Option<u32>,
 }
 
 impl Reply {
@@ -109,7 +119,11 @@ impl Reply {
             None if protocol == Protocol::Http => Reads::Http,
             None => Reads::Nothing,
         };
-        Handling { is_sticky: self.sticky == Some(true), reads }
+        Handling {
+            is_sticky: self.sticky == Some(true),
+            reads,
+            peer_timeout_s: self.peer_timeout_s,
+        }
     }
 }
 
@@ -211,6 +225,8 @@ pub struct IncomingStream {
     pub endpoint: InstanceId,
     /// The service that it asks for.
     pub service: Service,
+    /// Whether the peer can turn to another member of a tag.
+    pub is_for_tag: bool,
     continues: bool,
     halves: Option<(SendStream, RecvStream)>,
     connection: Connection,
@@ -234,6 +250,7 @@ impl IncomingStream {
         Self {
             endpoint,
             service: header.service,
+            is_for_tag: header.is_for_tag == Some(true),
             continues,
             halves,
             connection,
@@ -270,6 +287,7 @@ impl IncomingStream {
         let known = READS.iter().find(|(_, reads)| *reads == handling.reads);
         self.reply.reads = known.map(|(number, _)| *number);
         self.reply.sticky = handling.is_sticky.then_some(true);
+        self.reply.peer_timeout_s = handling.peer_timeout_s;
     }
 
     /// Accepts the stream and announces the service's protocol.
@@ -373,7 +391,7 @@ mod tests {
         assert_eq!(read_reply(&promising).unwrap().promise, Duration::from_millis(100));
         assert_eq!(read_reply(&[0xa1, 0x02, 0x01]).unwrap().handling.reads, Reads::Http);
         let handling = read_reply(&[0xa2, 0x07, 0xf5, 0x08, 0x02]).unwrap().handling;
-        assert_eq!(handling, Handling { is_sticky: true, reads: Reads::Mcp });
+        assert_eq!(handling, Handling { is_sticky: true, reads: Reads::Mcp, peer_timeout_s: None });
         let no = Reply::refusal(Refusal::ScopeDenied);
         assert_eq!(cbor::encode(&no), [0xa1, 0x01, 0x02]);
         assert_eq!(

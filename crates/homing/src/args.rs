@@ -14,8 +14,8 @@ use crate::commands::timeout::Scope;
 use crate::commands::{
     a2a, attest, audit, card, completions, config, content, daemon, dht, dns, drain, expose, fetch,
     find, forward, gossip, info, key, lab, listen, mcp, name, netcheck, ping, publish, record,
-    recv, reference, registry, relay, resolve, restart, run, send, service, start, status, streams,
-    tools, topic, trust, url, wait,
+    recv, reference, registry, relay, resolve, restart, run, send, service, status, streams, tools,
+    topic, trust, up, url, wait,
 };
 use crate::output::Format;
 
@@ -105,7 +105,7 @@ pub(crate) enum Color {
 #[derive(Debug, Subcommand)]
 pub(crate) enum Command {
     // START
-    Up(start::StartArgs),
+    Up(up::UpArgs),
     /// Stop this agent's daemon
     #[command(after_help = help_text!("down"))]
     Down {

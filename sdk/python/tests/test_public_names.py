@@ -52,7 +52,8 @@ def extends(current: str, promised: str) -> bool:
     keywords = after[after.index("*") :] if "*" in after else []
     if keywords and not set(keywords) & set(before):
         after = [each for each in after if each != "*"]
-    return all(each in before or (each in keywords and "=" in each) for each in after)
+    optional = [each for each in keywords if "=" in each] + [each for each in after if "**" in each]
+    return all(each in before or each in optional for each in after)
 
 
 def test_public_names_are_kept_and_listed() -> None:
@@ -67,6 +68,7 @@ def test_public_names_are_kept_and_listed() -> None:
 
 def test_only_optional_keywords_may_be_added() -> None:
     assert extends("f(a, *, b=(), c=1, **options)", "f(a, *, b=(), **options)")
+    assert extends("f(a, **options)", "f(a)")
     for changed in "f(a, *, b=2)", "f(a, *, b=1, c)", "f(a, c=1, *, b=1)", "g(a, *, b=1)":
         assert not extends(changed, "f(a, *, b=1)")
 

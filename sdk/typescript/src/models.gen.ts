@@ -22,6 +22,13 @@ export interface AddFleetRelay {
   relay: string;
   /** Whether to add the relay without checking that it answers. */
   no_check?: boolean;
+  /** Whether only to work out the change. The result's `plan` says what it would do. */
+  dry_run?: boolean;
+  /** The `basis` of a plan that was reviewed. If the state has moved on since, the change fails with
+   * `stale_sequence`. */
+  basis?: string | null;
+  /** Whether to consent to what the plan `undoes`. Otherwise that fails with `would_undo`. */
+  force?: boolean;
 }
 
 /** The request body of `POST /v1/peers`. */
@@ -147,7 +154,12 @@ export interface ApiError {
 export interface ApplyUpdate {
   /** Changes that were signed elsewhere. */
   update: string;
-  /** Whether to apply them even if that undoes something; see `POST /v1/fleets/check`. */
+  /** Whether only to work out the change. The result's `plan` says what it would do. */
+  dry_run?: boolean;
+  /** The `basis` of a plan that was reviewed. If the state has moved on since, the change fails with
+   * `stale_sequence`. */
+  basis?: string | null;
+  /** Whether to consent to what the plan `undoes`. Otherwise that fails with `would_undo`. */
   force?: boolean;
 }
 
@@ -170,6 +182,13 @@ export interface ApproveRequest {
   /** The `terms.id` of the request that was reviewed. If another is pending, the approval fails with
    * `stale_sequence`. Without it, whatever is pending is approved. */
   terms?: string | null;
+  /** Whether only to work out the change. The result's `plan` says what it would do. */
+  dry_run?: boolean;
+  /** The `basis` of a plan that was reviewed. If the state has moved on since, the change fails with
+   * `stale_sequence`. */
+  basis?: string | null;
+  /** Whether to consent to what the plan `undoes`. Otherwise that fails with `would_undo`. */
+  force?: boolean;
 }
 
 /** A registry that was asked. */
@@ -194,6 +213,13 @@ export interface AssignMember {
   name?: string | null;
   /** The tags that replace its present ones. */
   tags?: Array<string> | null;
+  /** Whether only to work out the change. The result's `plan` says what it would do. */
+  dry_run?: boolean;
+  /** The `basis` of a plan that was reviewed. If the state has moved on since, the change fails with
+   * `stale_sequence`. */
+  basis?: string | null;
+  /** Whether to consent to what the plan `undoes`. Otherwise that fails with `would_undo`. */
+  force?: boolean;
 }
 
 /** The request body of `POST /v1/attestation/check`. */
@@ -518,8 +544,15 @@ export interface Claims {
 export interface CloseInvitation {
   /** The fleet's name or ID. */
   fleet?: string | null;
-  /** The invitation's ID or token. */
+  /** The invitation's ID, label or token. */
   invitation: string;
+  /** Whether only to work out the change. The result's `plan` says what it would do. */
+  dry_run?: boolean;
+  /** The `basis` of a plan that was reviewed. If the state has moved on since, the change fails with
+   * `stale_sequence`. */
+  basis?: string | null;
+  /** Whether to consent to what the plan `undoes`. Otherwise that fails with `would_undo`. */
+  force?: boolean;
 }
 
 /** The request body of `POST /v1/fleets/compact`. */
@@ -529,7 +562,12 @@ export interface CompactFleet {
   /** Forgets the removals and revocations that are older than this, and ends the invitations and
    * confirmations of that age. It requires `force`. */
   forget_before_s?: number | null;
-  /** Whether to accept what `forget_before_s` ends. Without it, the error says what that is. */
+  /** Whether only to work out the change. The result's `plan` says what it would do. */
+  dry_run?: boolean;
+  /** The `basis` of a plan that was reviewed. If the state has moved on since, the change fails with
+   * `stale_sequence`. */
+  basis?: string | null;
+  /** Whether to consent to what the plan `undoes`. Otherwise that fails with `would_undo`. */
   force?: boolean;
 }
 
@@ -602,6 +640,13 @@ export interface CreateFleet {
   name: string;
   /** The initial policy, as TOML; by default all members can reach each other. */
   policy?: string | null;
+  /** Whether only to work out the change. The result's `plan` says what it would do. */
+  dry_run?: boolean;
+  /** The `basis` of a plan that was reviewed. If the state has moved on since, the change fails with
+   * `stale_sequence`. */
+  basis?: string | null;
+  /** Whether to consent to what the plan `undoes`. Otherwise that fails with `would_undo`. */
+  force?: boolean;
 }
 
 /** The one-line DHT summary in `homing info`. */
@@ -839,6 +884,8 @@ export interface Done {
   schema: "homing.done/v1";
   /** Whether anything changed. */
   changed: boolean;
+  /** What the request does, or would do in a dry run. */
+  plan?: Plan | null;
 }
 
 /** The body of `POST /v1/drain`. */
@@ -868,6 +915,10 @@ export interface DrainStatus {
   grace_ms: number;
   /** Up to 100 pieces of the work that is unfinished or was cut. */
   work: Array<Work>;
+  /** The open connections without a running request that a stop closes, such as a database's. */
+  idle: number;
+  /** Up to 100 of them. */
+  idle_connections: Array<Work>;
   /** The messages that were left in the outbox when the daemon stopped. */
   undelivered: number;
   /** Up to 100 of their recipients. */
@@ -880,6 +931,13 @@ export interface EndShare {
   share: string;
   /** Selects among the services of a borrower. */
   service?: string | null;
+  /** Whether only to work out the change. The result's `plan` says what it would do. */
+  dry_run?: boolean;
+  /** The `basis` of a plan that was reviewed. If the state has moved on since, the change fails with
+   * `stale_sequence`. */
+  basis?: string | null;
+  /** Whether to consent to what the plan `undoes`. Otherwise that fails with `would_undo`. */
+  force?: boolean;
 }
 
 /** A change that a user or operator would notice. */
@@ -962,6 +1020,10 @@ export interface ExposeRequest {
   scoped_task_lists?: boolean;
   /** The path and query of the server's A2A card, with which the well-known path is answered. */
   card_path?: string | null;
+  /** A path of the server, such as `/healthz`. The service is down unless `GET` succeeds there. */
+  health_path?: string | null;
+  /** The seconds after which either end closes a stream whose other host is silent, 2 to 120. */
+  peer_timeout_s?: number | null;
   /** The absolute path of a file with `Name: value` lines, which are added to each request. */
   header_file?: string | null;
   /** Whether those headers may go unencrypted to another host of the local network. */
@@ -982,10 +1044,21 @@ export interface ExposeRequest {
   protocol?: string | null;
   /** The evidence that callers must present. `null` keeps the requirement; `none` removes it. */
   require?: string | null;
-  /** Whether it takes the place of a different service of that name, whose streams are closed. */
+  /** Whether it changes the service of that name, whose streams are closed. The options that it does
+   * not set stay as they are. */
   replace?: boolean;
-  /** Whether it comes from `homing up --expose`, so that `--expose ''` removes it. */
+  /** The options to take away, such as `sticky`, or one item of a list, such as `env=API_KEY`. It
+   * implies `replace`. */
+  drop?: Array<string>;
+  /** Whether it comes from `homing up --expose`, which states the whole service. */
   from_flag?: boolean;
+  /** Whether only to work out the change. The result's `plan` says what it would do. */
+  dry_run?: boolean;
+  /** The `basis` of a plan that was reviewed. If the state has moved on since, the change fails with
+   * `stale_sequence`. */
+  basis?: string | null;
+  /** Whether to consent to what the plan `undoes`. Otherwise that fails with `would_undo`. */
+  force?: boolean;
 }
 
 /** The result of exposing a service. */
@@ -999,13 +1072,15 @@ export interface Exposed {
   withheld?: Array<string>;
   /** The service. */
   service: ServiceView;
+  /** What the request does, or would do in a dry run. */
+  plan?: Plan | null;
 }
 
 /** The request body of `POST /v1/fleets/extend`, which needs exactly one of the three periods. */
 export interface ExtendInvitation {
   /** The fleet's name or ID. */
   fleet?: string | null;
-  /** The invitation's ID or token. */
+  /** The invitation's ID, label or token. */
   invitation: string;
   /** How long from now the invitation lasts. */
   lifetime_s?: number | null;
@@ -1013,6 +1088,13 @@ export interface ExtendInvitation {
   window_s?: number | null;
   /** Whether the invitation lasts until it is closed or revoked. */
   never_expires?: boolean;
+  /** Whether only to work out the change. The result's `plan` says what it would do. */
+  dry_run?: boolean;
+  /** The `basis` of a plan that was reviewed. If the state has moved on since, the change fails with
+   * `stale_sequence`. */
+  basis?: string | null;
+  /** Whether to consent to what the plan `undoes`. Otherwise that fails with `would_undo`. */
+  force?: boolean;
 }
 
 /** The request body of `POST /v1/shares/extend`. */
@@ -1023,6 +1105,13 @@ export interface ExtendShare {
   service?: string | null;
   /** How long it lasts from now. */
   lifetime_s: number;
+  /** Whether only to work out the change. The result's `plan` says what it would do. */
+  dry_run?: boolean;
+  /** The `basis` of a plan that was reviewed. If the state has moved on since, the change fails with
+   * `stale_sequence`. */
+  basis?: string | null;
+  /** Whether to consent to what the plan `undoes`. Otherwise that fails with `would_undo`. */
+  force?: boolean;
 }
 
 /** The response to `POST /v1/fleets/extend`. */
@@ -1042,6 +1131,8 @@ export interface ExtendedInvitation {
   uses: number | null;
   /** Whether all new members are ephemeral. */
   ephemeral: boolean;
+  /** The name that its signer has given it. */
+  label?: string | null;
   /** Whether `expires` only ends joining, and confirmed members stay until they are removed. */
   lasting: boolean;
   /** The token with the new date, for hosts that have not joined; `null` unless one was given. */
@@ -1154,6 +1245,10 @@ export interface Fleet {
   /** What members can reach here. Only joining or creating a fleet reports it, and only once the
    * policy is known. */
   opens?: Array<Opening> | null;
+  /** Whether this request changed anything. Only joining or creating a fleet reports it. */
+  changed?: boolean | null;
+  /** What the request does, or would do in a dry run. */
+  plan?: Plan | null;
 }
 
 /** The result of a change to a fleet. */
@@ -1173,6 +1268,8 @@ export interface FleetChange {
   confirmed_by: number;
   /** Everything that the fleet has signed; `POST /v1/fleets/apply` accepts it on any member. */
   update: string;
+  /** What the request does, or would do in a dry run. */
+  plan?: Plan | null;
 }
 
 /** A key that can invite and remove members and set the policy, or only confirm or invite members. */
@@ -1341,6 +1438,8 @@ export interface FleetOffer {
   changed: boolean;
   /** What members can reach here; `null` until this agent has a membership and the policy. */
   opens: Array<Opening> | null;
+  /** What the request does, or would do in a dry run. */
+  plan?: Plan | null;
 }
 
 /** The response to `GET /v1/fleets/policy`. */
@@ -1356,6 +1455,8 @@ export interface FleetPolicy {
   rules: Array<PolicyRule>;
   /** The policy as TOML. */
   text: string;
+  /** Identifies this policy. A request that names it replaces no other. */
+  basis: string;
 }
 
 /** What a change to a fleet would do. */
@@ -1371,6 +1472,8 @@ export interface FleetPreview {
   warnings: Array<string>;
   /** Limits of the change's effect. */
   notes: Array<string>;
+  /** What the request does, or would do in a dry run. */
+  plan?: Plan | null;
 }
 
 /** A relay of a fleet, from this agent's view. */
@@ -1451,6 +1554,13 @@ export interface FleetStanding {
 /** The first event of a message stream; no later message is missed. */
 export interface FollowReady {
   schema: "homing.follow_ready/v1";
+}
+
+/** The response to `GET /v1/forwards`. */
+export interface Forwards {
+  schema: "homing.forwards/v1";
+  /** The forwards, sorted by their local address. */
+  forwards: Array<SavedForward>;
 }
 
 /** The result of a search. */
@@ -1586,6 +1696,13 @@ export interface HandshakeRequest {
   /** Services to allow within limits. With any, only these and `services` are allowed. Other services
    * keep their earlier limits; an empty list removes them all. */
   limits?: Array<ServiceLimits> | null;
+  /** Whether only to work out the change. The result's `plan` says what it would do. */
+  dry_run?: boolean;
+  /** The `basis` of a plan that was reviewed. If the state has moved on since, the change fails with
+   * `stale_sequence`. */
+  basis?: string | null;
+  /** Whether to consent to what the plan `undoes`. Otherwise that fails with `would_undo`. */
+  force?: boolean;
 }
 
 /** The file whose headers a service adds to requests. Its content is never shown. */
@@ -1752,6 +1869,8 @@ export interface InvitationStatus {
   uses: number | null;
   /** Whether all new members are ephemeral. */
   ephemeral: boolean;
+  /** The name that its signer has given it. */
+  label?: string | null;
   /** Whether it was revoked. */
   revoked: boolean;
   /** How many agents have used it; `null` unless this agent has counted any. */
@@ -1796,13 +1915,26 @@ export interface InviteRequest {
   window_s?: number | null;
   /** Whether the token admits agents until it is closed or revoked. */
   never_expires?: boolean;
+  /** A name for the invitation. A request with the same label and terms returns the same token; with
+   * other terms, it closes the earlier invitation. */
+  label?: string | null;
+  /** Whether only to work out the change. The result's `plan` says what it would do. */
+  dry_run?: boolean;
+  /** The `basis` of a plan that was reviewed. If the state has moved on since, the change fails with
+   * `stale_sequence`. */
+  basis?: string | null;
+  /** Whether to consent to what the plan `undoes`. Otherwise that fails with `would_undo`. */
+  force?: boolean;
 }
 
 /** A new invitation and its token. */
 export interface Invited {
   schema: "homing.fleet_invitation/v1";
-  /** The secret to pass to `homing up --join`. It is not stored. */
+  /** The secret to pass to `homing up --join`. It is not stored. It is empty in a dry run, unless the
+   * invitation exists. */
   token: string;
+  /** Whether this request changed anything. */
+  changed: boolean;
   /** The fleet's name. */
   fleet: string;
   /** The ID by which it can be revoked. */
@@ -1817,10 +1949,14 @@ export interface Invited {
   uses: number | null;
   /** Whether all new members are ephemeral. */
   ephemeral: boolean;
+  /** The name that its signer has given it. */
+  label?: string | null;
   /** Whether `expires` only ends joining, and confirmed members stay until they are removed. */
   lasting?: boolean;
   /** The relays that this invitation has added to the fleet's list. */
   added_relays?: Array<string>;
+  /** What the request does, or would do in a dry run. */
+  plan?: Plan | null;
 }
 
 /** The request body of `POST /v1/fleets/join`. */
@@ -1833,6 +1969,13 @@ export interface JoinFleet {
   /** The only services of this agent that members may use, `all` or `none`. An empty list offers
    * none; `null` keeps the last choice, which at first is `all`. */
   offer?: Array<string> | null;
+  /** Whether only to work out the change. The result's `plan` says what it would do. */
+  dry_run?: boolean;
+  /** The `basis` of a plan that was reviewed. If the state has moved on since, the change fails with
+   * `stale_sequence`. */
+  basis?: string | null;
+  /** Whether to consent to what the plan `undoes`. Otherwise that fails with `would_undo`. */
+  force?: boolean;
 }
 
 /** The request body of `POST /v1/references/keep`. */
@@ -1961,6 +2104,13 @@ export interface LayerTime {
 export interface LeaveFleet {
   /** The fleet's name or ID. */
   fleet?: string | null;
+  /** Whether only to work out the change. The result's `plan` says what it would do. */
+  dry_run?: boolean;
+  /** The `basis` of a plan that was reviewed. If the state has moved on since, the change fails with
+   * `stale_sequence`. */
+  basis?: string | null;
+  /** Whether to consent to what the plan `undoes`. Otherwise that fails with `would_undo`. */
+  force?: boolean;
 }
 
 /** The size of everything that a fleet has signed. */
@@ -2098,10 +2248,13 @@ export interface NetworkFacts {
 /** The response to `POST /v1/shares`. */
 export interface NewShare {
   schema: "homing.new_share/v1";
-  /** The line for the borrower to run. It is a secret, works once, and is not shown again. */
+  /** The line for the borrower to run. It is a secret, works once, and is not shown again. It is
+   * empty in a dry run. */
   line: string;
   /** What it lends. */
   share: Share;
+  /** What the request does, or would do in a dry run. */
+  plan?: Plan | null;
 }
 
 /** The request body of `POST /v1/fleets/offer`. */
@@ -2111,6 +2264,13 @@ export interface OfferRequest {
   /** The only services of this agent that members may use, `all` or `none`. An empty list offers
    * none; `null` changes nothing. */
   services?: Array<string> | null;
+  /** Whether only to work out the change. The result's `plan` says what it would do. */
+  dry_run?: boolean;
+  /** The `basis` of a plan that was reviewed. If the state has moved on since, the change fails with
+   * `stale_sequence`. */
+  basis?: string | null;
+  /** Whether to consent to what the plan `undoes`. Otherwise that fails with `would_undo`. */
+  force?: boolean;
 }
 
 /** The request body of `POST /v1/console`. */
@@ -2280,6 +2440,13 @@ export interface PeerDiagnosis {
 export interface PeerRequest {
   /** The name, address or node ID of the peer. */
   peer: string;
+  /** Whether only to work out the change. The result's `plan` says what it would do. */
+  dry_run?: boolean;
+  /** The `basis` of a plan that was reviewed. If the state has moved on since, the change fails with
+   * `stale_sequence`. */
+  basis?: string | null;
+  /** Whether to consent to what the plan `undoes`. Otherwise that fails with `would_undo`. */
+  force?: boolean;
 }
 
 /** One peer, from this agent's view. */
@@ -2365,6 +2532,8 @@ export interface PendingRequest {
   asked: string;
   /** Whether there was an earlier request or trust relationship. */
   seen_before: boolean;
+  /** Whether this agent has rejected it, or revoked trust in it, before. */
+  was_refused: boolean;
   /** What an approval without options would let the peer reach here. */
   opens?: Array<Opening> | null;
   /** How fleets bear on trust with the peer; absent if they do not. */
@@ -2381,6 +2550,8 @@ export interface PendingRequest {
   unconfirmed_by_peer?: boolean;
   /** What approving the peer's request would grant; absent unless one is pending. */
   terms?: RequestTerms | null;
+  /** Identifies what both sides have signed. A change that names it fails if that has moved on. */
+  basis?: string | null;
 }
 
 /** The request body of `POST /v1/ping`. */
@@ -2389,6 +2560,31 @@ export interface PingRequest {
   peer: string;
   /** The timeout, at most 60,000 ms; defaults to 10,000. */
   timeout_ms?: number;
+}
+
+/** What a change does. Its lists hold phrases for people. */
+export interface Plan {
+  schema: "homing.plan/v1";
+  /** Whether anything differs from the present state. */
+  changed: boolean;
+  /** What changes. */
+  changes: Array<string>;
+  /** Who gains which access. */
+  gains: Array<string>;
+  /** Who loses which access. */
+  losses: Array<string>;
+  /** What is in use, and is cut off or deleted. */
+  cuts: Array<string>;
+  /** The earlier changes that it takes back, which needs `force`. */
+  undoes: Array<string>;
+  /** Likely mistakes and side effects. */
+  warnings: Array<string>;
+  /** Limits of the change's effect. */
+  notes: Array<string>;
+  /** Whether it does more than a person may expect, so that one should be asked if there is one. */
+  needs_review: boolean;
+  /** Identifies the state that the plan rests on. */
+  basis: string;
 }
 
 /** The request body of `POST /v1/lab/plan`. */
@@ -2617,6 +2813,13 @@ export interface ReadmitMember {
   fleet?: string | null;
   /** The removed member's node ID, or a prefix of it. */
   member: string;
+  /** Whether only to work out the change. The result's `plan` says what it would do. */
+  dry_run?: boolean;
+  /** The `basis` of a plan that was reviewed. If the state has moved on since, the change fails with
+   * `stale_sequence`. */
+  basis?: string | null;
+  /** Whether to consent to what the plan `undoes`. Otherwise that fails with `would_undo`. */
+  force?: boolean;
 }
 
 /** A file that was fetched. */
@@ -2797,6 +3000,26 @@ export interface RemoveFleetRelay {
   fleet?: string | null;
   /** The relay's URL, or its host and port. */
   relay: string;
+  /** Whether only to work out the change. The result's `plan` says what it would do. */
+  dry_run?: boolean;
+  /** The `basis` of a plan that was reviewed. If the state has moved on since, the change fails with
+   * `stale_sequence`. */
+  basis?: string | null;
+  /** Whether to consent to what the plan `undoes`. Otherwise that fails with `would_undo`. */
+  force?: boolean;
+}
+
+/** The request body of `POST /v1/forwards/rm`. */
+export interface RemoveForward {
+  /** Where the daemon listens. */
+  local: string;
+  /** Whether only to work out the change. The result's `plan` says what it would do. */
+  dry_run?: boolean;
+  /** The `basis` of a plan that was reviewed. If the state has moved on since, the change fails with
+   * `stale_sequence`. */
+  basis?: string | null;
+  /** Whether to consent to what the plan `undoes`. Otherwise that fails with `would_undo`. */
+  force?: boolean;
 }
 
 /** The request body of `POST /v1/fleets/remove`. */
@@ -2805,6 +3028,13 @@ export interface RemoveMember {
   fleet?: string | null;
   /** The member's name, address or node ID. */
   member: string;
+  /** Whether only to work out the change. The result's `plan` says what it would do. */
+  dry_run?: boolean;
+  /** The `basis` of a plan that was reviewed. If the state has moved on since, the change fails with
+   * `stale_sequence`. */
+  basis?: string | null;
+  /** Whether to consent to what the plan `undoes`. Otherwise that fails with `would_undo`. */
+  force?: boolean;
 }
 
 /** What an approval without options would grant to a peer that has asked. */
@@ -2903,11 +3133,50 @@ export interface Retirement {
 export interface RevokeInvitation {
   /** The fleet's name or ID. */
   fleet?: string | null;
-  /** The invitation's ID or token, or the name of a delegate or a trusted relay. */
+  /** The invitation's ID, label or token, or the name of a delegate or a trusted relay. */
   invitation: string;
   /** Declares a trusted relay's key stolen, so that of the members which it confirmed only the listed
    * ones stay. Anything else is always revoked as if it were stolen. */
   stolen?: boolean;
+  /** Keeps the members that a delegate has invited. Its tokens admit nobody else. */
+  keep_members?: boolean;
+  /** Whether only to work out the change. The result's `plan` says what it would do. */
+  dry_run?: boolean;
+  /** The `basis` of a plan that was reviewed. If the state has moved on since, the change fails with
+   * `stale_sequence`. */
+  basis?: string | null;
+  /** Whether to consent to what the plan `undoes`. Otherwise that fails with `would_undo`. */
+  force?: boolean;
+}
+
+/** The request body of `POST /v1/forwards`. */
+export interface SaveForward {
+  /** Where the daemon listens: `PORT`, `HOST:PORT` or `unix:/PATH`. A forward that is there already
+   * is replaced. */
+  local: string;
+  /** Where each connection goes: `PEER/SERVICE` or `tag:TAG/SERVICE`. */
+  to: string;
+  /** Whether it comes from `homing up --forward`, so that `--forward ''` removes it. */
+  from_flag?: boolean;
+  /** Whether only to work out the change. The result's `plan` says what it would do. */
+  dry_run?: boolean;
+  /** The `basis` of a plan that was reviewed. If the state has moved on since, the change fails with
+   * `stale_sequence`. */
+  basis?: string | null;
+  /** Whether to consent to what the plan `undoes`. Otherwise that fails with `would_undo`. */
+  force?: boolean;
+}
+
+/** One forward that the daemon runs. */
+export interface SavedForward {
+  /** Where the daemon listens. */
+  local: string;
+  /** Where each connection goes. */
+  to: string;
+  /** How it got into the list. */
+  source: ServiceSource;
+  /** Why the daemon is not listening. It keeps trying. */
+  error?: ApiError | null;
 }
 
 /** The request body of `POST /v1/messages`; exactly one of `text`, `json` and `file` must be set. */
@@ -3073,6 +3342,10 @@ export interface ServiceView {
   scoped_task_lists?: boolean;
   /** The path and query of the server's A2A card, with which the well-known path is answered. */
   card_path?: string | null;
+  /** A path of the server, such as `/healthz`. The service is down unless `GET` succeeds there. */
+  health_path?: string | null;
+  /** The seconds after which either end closes a stream whose other host is silent, 2 to 120. */
+  peer_timeout_s?: number | null;
   /** The absolute path of a file with `Name: value` lines, which are added to each request. */
   header_file?: string | null;
   /** Whether those headers may go unencrypted to another host of the local network. */
@@ -3132,6 +3405,13 @@ export interface SetPolicy {
   fleet?: string | null;
   /** The new policy, as TOML. */
   policy: string;
+  /** Whether only to work out the change. The result's `plan` says what it would do. */
+  dry_run?: boolean;
+  /** The `basis` of a plan that was reviewed. If the state has moved on since, the change fails with
+   * `stale_sequence`. */
+  basis?: string | null;
+  /** Whether to consent to what the plan `undoes`. Otherwise that fails with `would_undo`. */
+  force?: boolean;
 }
 
 /** One lent or borrowed service. */
@@ -3162,6 +3442,13 @@ export interface ShareRequest {
   limits?: Array<ServiceLimits> | null;
   /** The evidence that the borrower must present. */
   require?: string | null;
+  /** Whether only to work out the change. The result's `plan` says what it would do. */
+  dry_run?: boolean;
+  /** The `basis` of a plan that was reviewed. If the state has moved on since, the change fails with
+   * `stale_sequence`. */
+  basis?: string | null;
+  /** Whether to consent to what the plan `undoes`. Otherwise that fails with `would_undo`. */
+  force?: boolean;
 }
 
 /** A list of shares. The grants of handshakes count too. */
@@ -3171,6 +3458,8 @@ export interface Shares {
   lent: Array<Share>;
   /** The peers' services that this agent may use. */
   borrowed: Array<Share>;
+  /** What the request does, or would do in a dry run. */
+  plan?: Plan | null;
 }
 
 /** One change to a fleet, and the key that signed it. */
@@ -3573,6 +3862,10 @@ export interface TrustChange {
   unconfirmed_by_peer?: boolean;
   /** What approving the peer's request would grant; absent unless one is pending. */
   terms?: RequestTerms | null;
+  /** Identifies what both sides have signed. A change that names it fails if that has moved on. */
+  basis?: string | null;
+  /** What the request does, or would do in a dry run. */
+  plan?: Plan | null;
 }
 
 /** Everything known about trust with one peer. */
@@ -3603,6 +3896,8 @@ export interface TrustEntry {
   unconfirmed_by_peer?: boolean;
   /** What approving the peer's request would grant; absent unless one is pending. */
   terms?: RequestTerms | null;
+  /** Identifies what both sides have signed. A change that names it fails if that has moved on. */
+  basis?: string | null;
 }
 
 /** A summary of trust with one peer. */
@@ -3653,6 +3948,8 @@ export interface TrustShow {
   unconfirmed_by_peer?: boolean;
   /** What approving the peer's request would grant; absent unless one is pending. */
   terms?: RequestTerms | null;
+  /** Identifies what both sides have signed. A change that names it fails if that has moved on. */
+  basis?: string | null;
 }
 
 /** This node's TUN interface and its traffic since the daemon started. */
@@ -3691,6 +3988,13 @@ export interface UnconfirmedStatement {
 export interface UnexposeRequest {
   /** The service to remove. */
   name: string;
+  /** Whether only to work out the change. The result's `plan` says what it would do. */
+  dry_run?: boolean;
+  /** The `basis` of a plan that was reviewed. If the state has moved on since, the change fails with
+   * `stale_sequence`. */
+  basis?: string | null;
+  /** Whether to consent to what the plan `undoes`. Otherwise that fails with `would_undo`. */
+  force?: boolean;
 }
 
 /** The contents of a valid proof. Anchors are not checked; use `homing verify` for that. */
@@ -3731,7 +4035,8 @@ export interface WithheldMembership {
 
 /** A request, question or task that a stop cuts. */
 export interface Work {
-  /** What it is: `request`, `question`, `task`, or `stream` if its bytes are not read. */
+  /** What it is: `request`, `question`, `task`, `stream` if its bytes are not read, or an idle
+   * `connection`. */
   kind: string;
   /** Whether this agent is the caller. */
   outgoing: boolean;

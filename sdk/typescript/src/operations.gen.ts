@@ -213,6 +213,21 @@ export interface Operations {
     input: models.UnexposeRequest;
     result: models.Done;
   };
+  /** Have the daemon forward a local port to a peer's service, also after a restart */
+  save_forward: {
+    input: models.SaveForward;
+    result: models.Done;
+  };
+  /** List the forwards that the daemon runs */
+  forwards: {
+    input: Record<string, never>;
+    result: models.Forwards;
+  };
+  /** Remove a saved forward and close its connections */
+  remove_forward: {
+    input: models.RemoveForward;
+    result: models.Done;
+  };
   /** End a service's processes, so that the next call starts a new one */
   restart_service: {
     input: models.RestartServiceRequest;
@@ -453,6 +468,11 @@ export interface Operations {
   publish_reference: {
     input: models.PublishReference;
     result: models.Reference;
+  };
+  /** List the references as they were last counted, without asking any keeper */
+  known_references: {
+    input: Record<string, never>;
+    result: models.ReferenceList;
   };
   /** Look up the latest version of a reference, with its proof */
   resolve_reference: {
@@ -902,6 +922,9 @@ export const routes = {
   services: ["GET", "/v1/services"],
   preview_expose: ["POST", "/v1/services/preview", []],
   unexpose: ["POST", "/v1/services/rm", []],
+  save_forward: ["POST", "/v1/forwards", []],
+  forwards: ["GET", "/v1/forwards"],
+  remove_forward: ["POST", "/v1/forwards/rm", []],
   restart_service: ["POST", "/v1/services/restart", []],
   try_service: ["POST", "/v1/services/try", []],
   service_output: ["GET", "/v1/services/output"],
@@ -940,6 +963,7 @@ export const routes = {
   gossip_stats: ["GET", "/v1/gossip/stats"],
   references: ["GET", "/v1/references"],
   publish_reference: ["POST", "/v1/references", []],
+  known_references: ["GET", "/v1/references/known"],
   resolve_reference: ["POST", "/v1/references/resolve", []],
   renew_reference: ["POST", "/v1/references/renew", []],
   withdraw_reference: ["POST", "/v1/references/withdraw", []],

@@ -11,6 +11,7 @@ use super::Share;
 use crate::attestation::{ServiceRequirement, parse_requirement};
 use crate::error::{ApiError, Code};
 use crate::exposures::{HeaderFileView, Mode, Spender, Target};
+use crate::plan::{Apply, Plan};
 use crate::schema::{Schema, described};
 use crate::shown::{self, HIDDEN, Reader};
 use crate::stamp::Stamp;
@@ -47,6 +48,12 @@ pub struct ServiceOptions {
     /// The path and query of the server's A2A card, with which the well-known path is answered.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub card_path: Option<String>,
+    /// A path of the server, such as `/healthz`. The service is down unless `GET` succeeds there.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub health_path: Option<String>,
+    /// The seconds after which either end closes a stream whose other host is silent, 2 to 120.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub peer_timeout_s: Option<u32>,
     /// The absolute path of a file with `Name: value` lines, which are added to each request.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub header_file: Option<PathBuf>,
@@ -79,14 +86,16 @@ impl ServiceOptions {
         !self.env.is_empty() || !self.env_files.is_empty() || self.search_path.is_some()
     }
 
-    /// Returns the options without the values of the variables, or a key in the card's path.
+    /// Returns the options without the values of the variables, or a key in a path.
     #[must_use]
     pub fn shown(&self) -> Self {
         let env = self.env.keys().map(|name| (name.clone(), HIDDEN.to_owned())).collect();
-        let card_path = self.card_path.as_ref().map(|path| {
+        let shown = |path: &String| {
             shown::url(&format!("http://host{path}"), Reader::Owner).replacen("http://host", "", 1)
-        });
-        Self { env, card_path, ..self.clone() }
+        };
+        let [card_path, health_path] =
+            [&self.card_path, &self.health_path].map(|path| path.as_ref().map(shown));
+        Self { env, card_path, health_path, ..self.clone() }
     }
 
     /// Describes the options that a list of services has no column for.
@@ -102,7 +111,10 @@ impl ServiceOptions {
         let variables = self.variable_sources().map(|sources| format!("variables: {sources}"));
         let hidden =
             (!self.exclude.is_empty()).then(|| format!("excludes {}", self.exclude.join(", ")));
-        notes.into_iter().flatten().map(str::to_owned).chain(variables).chain(hidden).collect()
+        let health = self.health_path.as_ref().map(|path| format!("health is checked at {path}"));
+        let timeout = self.peer_timeout_s.map(|it| format!("awaits a silent peer for {it}s"));
+        let valued = [variables, hidden, health, timeout].into_iter().flatten();
+        notes.into_iter().flatten().map(str::to_owned).chain(valued).collect()
     }
 
     /// Names the variables and the env files, if there are any.
@@ -134,12 +146,20 @@ pub struct ExposeRequest {
     /// The evidence that callers must present. `null` keeps the requirement; `none` removes it.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub require: Option<String>,
-    /// Whether it takes the place of a different service of that name, whose streams are closed.
+    /// Whether it changes the service of that name, whose streams are closed. The options that it
+    /// does not set stay as they are.
     #[serde(default, skip_serializing_if = "Not::not")]
     pub replace: bool,
-    /// Whether it comes from `homing up --expose`, so that `--expose ''` removes it.
+    /// The options to take away, such as `sticky`, or one item of a list, such as `env=API_KEY`. It
+    /// implies `replace`.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub drop: Vec<String>,
+    /// Whether it comes from `homing up --expose`, which states the whole service.
     #[serde(default, skip_serializing_if = "Not::not")]
     pub from_flag: bool,
+    /// Whether and how it is carried out.
+    #[serde(flatten)]
+    pub apply: Apply,
 }
 
 impl ExposeRequest {
@@ -153,7 +173,9 @@ impl ExposeRequest {
             protocol: None,
             require: None,
             replace: false,
+            drop: Vec::new(),
             from_flag: false,
+            apply: Apply::default(),
         }
     }
 
@@ -273,6 +295,9 @@ pub struct Exposed {
     pub withheld: Vec<String>,
     /// The service.
     pub service: ServiceView,
+    /// What the request does, or would do in a dry run.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub plan: Option<Plan>,
 }
 
 /// What exposing a service would do.

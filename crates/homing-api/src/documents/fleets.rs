@@ -12,6 +12,7 @@ use serde::{Deserialize, Serialize};
 use crate::fleet_admin::LedgerUsage;
 use crate::fleets::{FleetRemoval, Invitation, Membership};
 use crate::peers::Path;
+use crate::plan::{Apply, Plan};
 use crate::schema::{Schema, described};
 use crate::stamp::Stamp;
 
@@ -54,6 +55,14 @@ pub struct InviteRequest {
     /// Whether the token admits agents until it is closed or revoked.
     #[serde(default, skip_serializing_if = "Not::not")]
     pub never_expires: bool,
+    /// A name for the invitation. A request with the same label and terms returns the same token;
+    /// with other terms, it closes the earlier invitation.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[cfg_attr(test, schemars(with = "Option<String>"))]
+    pub label: Option<Name>,
+    /// Whether and how it is carried out.
+    #[serde(flatten)]
+    pub apply: Apply,
 }
 
 /// A new invitation and its token.
@@ -62,8 +71,12 @@ pub struct InviteRequest {
 pub struct Invited {
     /// The schema tag, `homing.fleet_invitation/v1`.
     pub schema: Schema<Invited>,
-    /// The secret to pass to `homing up --join`. It is not stored.
+    /// The secret to pass to `homing up --join`. It is not stored. It is empty in a dry run, unless
+    /// the invitation exists.
     pub token: String,
+    /// Whether this request changed anything.
+    #[serde(default)]
+    pub changed: bool,
     /// The invitation's limits.
     #[serde(flatten)]
     pub invitation: Invitation,
@@ -74,6 +87,9 @@ pub struct Invited {
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     #[cfg_attr(test, schemars(with = "Vec<String>"))]
     pub added_relays: Vec<RelayRef>,
+    /// What the request does, or would do in a dry run.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub plan: Option<Plan>,
 }
 
 impl std::fmt::Debug for Invited {
@@ -89,9 +105,9 @@ impl std::fmt::Debug for Invited {
 pub struct ApplyUpdate {
     /// Changes that were signed elsewhere.
     pub update: String,
-    /// Whether to apply them even if that undoes something; see `POST /v1/fleets/check`.
-    #[serde(default, skip_serializing_if = "Not::not")]
-    pub force: bool,
+    /// Whether and how it is carried out.
+    #[serde(flatten)]
+    pub apply: Apply,
 }
 
 /// The response to `GET /v1/fleets/members`.
@@ -207,12 +223,18 @@ pub struct RevokeInvitation {
     /// The fleet's name or ID.
     #[serde(default)]
     pub fleet: Option<String>,
-    /// The invitation's ID or token, or the name of a delegate or a trusted relay.
+    /// The invitation's ID, label or token, or the name of a delegate or a trusted relay.
     pub invitation: String,
     /// Declares a trusted relay's key stolen, so that of the members which it confirmed only the
     /// listed ones stay. Anything else is always revoked as if it were stolen.
     #[serde(default, skip_serializing_if = "Not::not")]
     pub stolen: bool,
+    /// Keeps the members that a delegate has invited. Its tokens admit nobody else.
+    #[serde(default, skip_serializing_if = "Not::not")]
+    pub keep_members: bool,
+    /// Whether and how it is carried out.
+    #[serde(flatten)]
+    pub apply: Apply,
 }
 
 /// A key that can invite and remove members and set the policy, or only confirm or invite members.

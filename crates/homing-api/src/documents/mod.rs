@@ -50,9 +50,9 @@ pub use self::trust::{
 pub use crate::{
     agent::*, attestation::*, audit::*, call_map::*, calls::*, cards::*, console::*, content::*,
     dht::*, directory::*, drain::*, events::*, explain::*, exposures::*, fleet_admin::*,
-    fleet_preview::*, fleet_relays::*, fleet_services::*, fleet_upkeep::*, fleets::*, gossip::*,
-    keys::*, lab::*, messages::*, network::*, peers::*, references::*, streams::*, tool_clients::*,
-    tools::*, trust::*,
+    fleet_preview::*, fleet_relays::*, fleet_services::*, fleet_upkeep::*, fleets::*, forwards::*,
+    gossip::*, keys::*, lab::*, messages::*, network::*, peers::*, plan::*, references::*,
+    streams::*, tool_clients::*, tools::*, trust::*,
 };
 
 /// A JSON object without a schema.

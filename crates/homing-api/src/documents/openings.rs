@@ -7,6 +7,7 @@ use homing_types::{Name, Scope, Service};
 use serde::{Deserialize, Serialize};
 
 use crate::fleets::Fleet;
+use crate::plan::{Apply, Plan};
 use crate::schema::{Schema, described};
 use crate::{ApiError, Code, words};
 
@@ -100,6 +101,9 @@ pub struct JoinFleet {
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[cfg_attr(test, schemars(with = "Option<Vec<String>>"))]
     pub offer: Option<Vec<Service>>,
+    /// Whether and how it is carried out.
+    #[serde(flatten)]
+    pub apply: Apply,
 }
 
 impl fmt::Debug for JoinFleet {
@@ -120,6 +124,20 @@ pub struct JoinedFleet {
     /// policy is known.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub opens: Option<Vec<Opening>>,
+    /// Whether this request changed anything. Only joining or creating a fleet reports it.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub changed: Option<bool>,
+    /// What the request does, or would do in a dry run.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub plan: Option<Plan>,
+}
+
+impl JoinedFleet {
+    /// Describes a fleet after the change in `plan`, without what it opens.
+    #[must_use]
+    pub fn after(fleet: Fleet, plan: Plan) -> Self {
+        Self { fleet, opens: None, changed: Some(plan.changed), plan: Some(plan) }
+    }
 }
 
 /// The request body of `POST /v1/fleets/offer`.
@@ -133,6 +151,9 @@ pub struct OfferRequest {
     /// none; `null` changes nothing.
     #[cfg_attr(test, schemars(with = "Option<Vec<String>>"))]
     pub services: Option<Vec<Service>>,
+    /// Whether and how it is carried out.
+    #[serde(flatten)]
+    pub apply: Apply,
 }
 
 /// What this agent offers to a fleet.
@@ -148,6 +169,9 @@ pub struct FleetOffer {
     pub changed: bool,
     /// What members can reach here; `null` until this agent has a membership and the policy.
     pub opens: Option<Vec<Opening>>,
+    /// What the request does, or would do in a dry run.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub plan: Option<Plan>,
 }
 
 described! {

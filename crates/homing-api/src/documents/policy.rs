@@ -23,6 +23,9 @@ pub struct FleetPolicy {
     pub rules: Vec<PolicyRule>,
     /// The policy as TOML.
     pub text: String,
+    /// Identifies this policy. A request that names it replaces no other.
+    #[serde(default)]
+    pub basis: String,
 }
 
 /// A rule of a fleet's policy.

@@ -4,6 +4,7 @@ use homing_types::Service;
 use serde::{Deserialize, Serialize};
 
 use crate::peers::PeerSummary;
+use crate::plan::{Apply, Plan};
 use crate::schema::{Schema, described};
 use crate::stamp::Stamp;
 use crate::trust::ServiceLimits;
@@ -25,6 +26,9 @@ pub struct ShareRequest {
     /// The evidence that the borrower must present.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub require: Option<String>,
+    /// Whether and how it is carried out.
+    #[serde(flatten)]
+    pub apply: Apply,
 }
 
 /// The response to `POST /v1/shares`.
@@ -33,10 +37,14 @@ pub struct ShareRequest {
 pub struct NewShare {
     /// The schema tag, `homing.new_share/v1`.
     pub schema: Schema<NewShare>,
-    /// The line for the borrower to run. It is a secret, works once, and is not shown again.
+    /// The line for the borrower to run. It is a secret, works once, and is not shown again. It is
+    /// empty in a dry run.
     pub line: String,
     /// What it lends.
     pub share: Share,
+    /// What the request does, or would do in a dry run.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub plan: Option<Plan>,
 }
 
 /// One lent or borrowed service.
@@ -71,6 +79,9 @@ pub struct Shares {
     pub lent: Vec<Share>,
     /// The peers' services that this agent may use.
     pub borrowed: Vec<Share>,
+    /// What the request does, or would do in a dry run.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub plan: Option<Plan>,
 }
 
 /// The request body of `POST /v1/shares/extend`.
@@ -86,6 +97,9 @@ pub struct ExtendShare {
     pub service: Option<Service>,
     /// How long it lasts from now.
     pub lifetime_s: u64,
+    /// Whether and how it is carried out.
+    #[serde(flatten)]
+    pub apply: Apply,
 }
 
 /// The request body of `POST /v1/shares/end`.
@@ -99,6 +113,9 @@ pub struct EndShare {
     #[serde(default)]
     #[cfg_attr(test, schemars(with = "Option<String>"))]
     pub service: Option<Service>,
+    /// Whether and how it is carried out.
+    #[serde(flatten)]
+    pub apply: Apply,
 }
 
 /// The request body of `POST /v1/borrow`.

@@ -8,6 +8,7 @@ use serde::{Deserialize, Serialize};
 use super::Opening;
 use crate::keys::KeyCertificate;
 use crate::peers::PeerSummary;
+use crate::plan::{Apply, Plan};
 use crate::schema::{Schema, described};
 use crate::stamp::Stamp;
 use crate::trust::{
@@ -44,6 +45,9 @@ pub struct HandshakeRequest {
     /// services keep their earlier limits; an empty list removes them all.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub limits: Option<Vec<ServiceLimits>>,
+    /// Whether and how it is carried out.
+    #[serde(flatten)]
+    pub apply: Apply,
 }
 
 impl HandshakeRequest {
@@ -83,6 +87,9 @@ pub struct ApproveRequest {
     /// with `stale_sequence`. Without it, whatever is pending is approved.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub terms: Option<String>,
+    /// Whether and how it is carried out.
+    #[serde(flatten)]
+    pub apply: Apply,
 }
 
 impl ApproveRequest {
@@ -113,6 +120,9 @@ pub struct TrustChange {
     /// What fleets, limits and keys add to that.
     #[serde(flatten)]
     pub standing: Standing,
+    /// What the request does, or would do in a dry run.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub plan: Option<Plan>,
 }
 
 /// The response to `GET /v1/pending`.
@@ -143,6 +153,9 @@ pub struct PendingRequest {
     pub asked: Stamp,
     /// Whether there was an earlier request or trust relationship.
     pub seen_before: bool,
+    /// Whether this agent has rejected it, or revoked trust in it, before.
+    #[serde(default)]
+    pub was_refused: bool,
     /// What an approval without options would let the peer reach here.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub opens: Option<Vec<Opening>>,
@@ -215,6 +228,9 @@ pub struct Standing {
     /// What approving the peer's request would grant; absent unless one is pending.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub terms: Option<RequestTerms>,
+    /// Identifies what both sides have signed. A change that names it fails if that has moved on.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub basis: Option<String>,
 }
 
 impl Standing {

@@ -59,7 +59,7 @@ operations! {
         fn approve(..) { node.approve(request).await }
     /// Reject a trust request
     REJECT = POST "/v1/reject" PeerRequest -> TrustChange
-        fn reject(peer: &str) { node.reject(&request.peer).await }
+        fn reject(request) { node.reject(&request).await }
     /// List the trust state of all peers
     TRUST = GET "/v1/trust" -> TrustList
         fn trust_list() { node.trust_list().await }
@@ -68,10 +68,10 @@ operations! {
         fn trust_show(peer: &str) { node.trust_show(&peer).await }
     /// Revoke a peer's trust and close its streams
     REVOKE = POST "/v1/trust/revoke" PeerRequest -> TrustChange
-        fn revoke(peer: &str) { node.revoke(&request.peer).await }
+        fn revoke(request) { node.revoke(&request).await }
     /// Cancel a grant, rejection or revocation, so that the fleet's policy decides
     TRUST_RESET = POST "/v1/trust/reset" PeerRequest -> TrustChange
-        fn trust_reset(peer: &str) { node.trust_reset(&request.peer).await }
+        fn trust_reset(request) { node.trust_reset(&request).await }
 
     // Shares
     /// Create a line with which one agent can borrow a service
@@ -180,6 +180,17 @@ operations! {
     /// Fails with `not_found` if it is not exposed.
     UNEXPOSE = POST "/v1/services/rm" UnexposeRequest -> Done
         fn unexpose(request);
+    /// Have the daemon forward a local port to a peer's service, also after a restart
+    /// Fails with `port_in_use` if something else listens there.
+    FORWARD_SAVE = POST "/v1/forwards" SaveForward -> Done
+        fn save_forward(request) { node.save_forward(request).await }
+    /// List the forwards that the daemon runs
+    FORWARDS = GET "/v1/forwards" -> Forwards
+        fn forwards() { node.forwards().await }
+    /// Remove a saved forward and close its connections
+    /// Fails with `not_found` if there is none at that address.
+    FORWARD_REMOVE = POST "/v1/forwards/rm" RemoveForward -> Done
+        fn remove_forward(request) { node.remove_forward(request).await }
     /// End a service's processes, so that the next call starts a new one
     /// Only a command counts as changed. An MCP server is tried again.
     SERVICE_RESTART = POST "/v1/services/restart" RestartServiceRequest -> Done
@@ -320,6 +331,9 @@ operations! {
     /// List this agent's references and those it keeps for others
     REFERENCES = GET "/v1/references" -> ReferenceList
         fn references() { node.references().await }
+    /// List the references as they were last counted, without asking any keeper
+    REFERENCES_KNOWN = GET "/v1/references/known" -> ReferenceList
+        fn known_references() { node.known_references().await }
     /// Publish a new value for a reference
     REFERENCE_PUBLISH = POST "/v1/references" PublishReference -> Reference
         fn publish_reference(request) { node.publish_reference(request).await }

@@ -11,6 +11,7 @@ use serde::{Deserialize, Serialize};
 pub use self::fleet::{FleetStanding, GrantEffect, NameHolder};
 pub use self::limits::{RequestLimits, ServiceLimits};
 pub use self::terms::RequestTerms;
+use crate::plan::Apply;
 use crate::stamp::Stamp;
 
 /// The state of trust between this agent and a peer.
@@ -72,6 +73,17 @@ impl TrustFacts {
 pub struct PeerRequest {
     /// The name, address or node ID of the peer.
     pub peer: String,
+    /// Whether and how it is carried out.
+    #[serde(flatten)]
+    pub apply: Apply,
+}
+
+impl PeerRequest {
+    /// Creates a request that is carried out at once.
+    #[must_use]
+    pub fn of(peer: impl Into<String>) -> Self {
+        Self { peer: peer.into(), apply: Apply::default() }
+    }
 }
 
 /// The user-visible fields of a signed statement.

@@ -10,7 +10,8 @@ use maud::html;
 use serde_json::{Value, json};
 
 use super::fleet::{self, signed};
-use crate::backend::{Backend, parse};
+use super::plan;
+use crate::backend::Backend;
 use crate::session::Notice;
 use crate::ui::{self, Tone};
 use crate::visit::Fields;
@@ -19,7 +20,14 @@ pub(super) async fn rename(backend: &Backend, form: &Fields) -> Result<Notice, A
     let name = form.optional("new_name").map(str::to_ascii_lowercase);
     let name = name.ok_or_else(|| ApiError::new(Code::Usage, "enter the member's new name"))?;
     let has_it = |terms: &Membership| terms.name.as_ref().is_some_and(|it| it.as_str() == name);
-    assign(backend, form, json!({"name": name}), &format!("the name {name}"), has_it).await
+    assign(
+        backend,
+        ("/fleet/rename", form),
+        json!({"name": name}),
+        &format!("the name {name}"),
+        has_it,
+    )
+    .await
 }
 
 pub(super) async fn retag(backend: &Backend, form: &Fields) -> Result<Notice, ApiError> {
@@ -28,13 +36,13 @@ pub(super) async fn retag(backend: &Backend, form: &Fields) -> Result<Notice, Ap
     let listed: Vec<_> = tags.iter().map(|tag| format!("tag:{tag}")).collect();
     let what = if tags.is_empty() { "no tags".to_owned() } else { listed.join(", ") };
     let has_them = |terms: &Membership| tags == terms.tags.iter().cloned().collect();
-    assign(backend, form, json!({"tags": tags}), &what, has_them).await
+    assign(backend, ("/fleet/retag", form), json!({"tags": tags}), &what, has_them).await
 }
 
 /// Signs an assignment, and says whether the member has taken it.
 async fn assign(
     backend: &Backend,
-    form: &Fields,
+    (action, form): (&str, &Fields),
     mut request: Value,
     what: &str,
     is_taken: impl Fn(&Membership) -> bool,
@@ -44,7 +52,12 @@ async fn assign(
     let label = form.text("name");
     request["fleet"] = fleet.into();
     request["member"] = id.into();
-    let change: FleetChange = parse(&backend.post(op::FLEET_ASSIGN, request).await?)?;
+    let made = plan::carry_out(backend, (action, form), op::FLEET_ASSIGN, request).await?;
+    let change: FleetChange = match made {
+        Ok(change) => change,
+        Err(question) => return Ok(vec![Ok(question)]),
+    };
+
     let path = with_query(op::FLEET_MEMBERS, &[("fleet", Some(fleet))]);
     // The change is signed, so a list that cannot be read must not make it look like a failure.
     let roster = backend.fetch::<FleetMembers>(&path).await;
@@ -58,7 +71,9 @@ async fn assign(
     if change.changed && change.confirmed_by == 0 {
         return Ok(vec![Ok(signed(&title, &change))]);
     }
-    let note =
-        html! { p { "The change is signed. The list shows it once the member has taken it." } };
+    let note = html! {
+        p { "The change is signed. The list shows it once the member has taken it." }
+        @if let Some(plan) = &change.plan { (plan::effects(plan)) }
+    };
     Ok(vec![Ok(ui::callout(Tone::Info, &title, note))])
 }

@@ -10,7 +10,7 @@ use homing_types::fleet::limits::NEVER;
 use maud::{Html, html};
 use serde_json::{Value, json};
 
-use super::{invalid, seconds};
+use super::{invalid, plan, seconds};
 use crate::backend::{Backend, parse};
 use crate::session::Notice;
 use crate::ui::{self, Tone};
@@ -21,8 +21,16 @@ pub(super) async fn invite(backend: &Backend, form: &Fields) -> Result<Notice, A
     let mut request = with_period(form)?;
     request["tags"] = json!(tags(form));
     request["name"] = json!(form.optional("name"));
-    request["uses"] = json!(uses.map_err(|error| invalid("number of uses", &error))?);
-    let invited: Invited = parse(&backend.post(op::FLEET_INVITE, request).await?)?;
+    request["uses"] = json!(
+        uses.map_err(|_| invalid("number of uses", &"enter 1 or more, or nothing for no limit"))?
+    );
+    request["label"] = json!(form.optional("label"));
+    let made = plan::carry_out(backend, ("/invite", form), op::FLEET_INVITE, request).await?;
+    let invited: Invited = match made {
+        Ok(invited) => invited,
+        Err(question) => return Ok(vec![Ok(question)]),
+    };
+
     let (invitation, token) = (&invited.invitation, &invited.token);
     // Without a reserved name, the agent takes its machine's. A placeholder would be pasted as is.
     let command = match invitation.name.as_deref() {
@@ -39,8 +47,10 @@ pub(super) async fn invite(backend: &Backend, form: &Fields) -> Result<Notice, A
             button.scripted type="button" data-copy=(token) { "Copy the token" }
         }
         p { "Keep the token secret. It is not stored, and is gone when you leave this page or make another change." }
+        @if let Some(plan) = &invited.plan { (plan::effects(plan)) }
     };
-    let title = format!("Created invitation {:.10}", invitation.id);
+    let verb = if invited.changed { "Created" } else { "This label already names" };
+    let title = format!("{verb} invitation {:.10}", invitation.id);
     Ok(vec![Ok(ui::callout(Tone::Good, &title, details))])
 }
 
@@ -70,6 +80,7 @@ pub(super) async fn revoke(backend: &Backend, form: &Fields) -> Result<Notice, A
     if is_stolen {
         request["stolen"] = true.into();
     }
+    let request = plan::as_reviewed(form, request);
     let change: FleetChange = parse(&backend.post(op::FLEET_REVOKE, request).await?)?;
     let (name, members) = (form.text("name"), count(change.removed.len(), "known member"));
     let title = if change.changed {
@@ -85,6 +96,7 @@ pub(super) async fn revoke(backend: &Backend, form: &Fields) -> Result<Notice, A
 pub(super) async fn remove(backend: &Backend, form: &Fields) -> Result<Notice, ApiError> {
     let fleet = form.text("fleet");
     let request = json!({"fleet": fleet, "member": form.optional("id").or(form.optional("peer"))});
+    let request = plan::as_reviewed(form, request);
     let change: FleetChange = parse(&backend.post(op::FLEET_REMOVE, request).await?)?;
     let title = format!("Removed {} from the fleet", form.text("name"));
     let mut results = vec![Ok(signed(&title, &change))];
@@ -113,12 +125,14 @@ pub(crate) fn signed(title: &str, change: &FleetChange) -> Html {
     if !change.changed {
         return ui::callout(Tone::Info, title, html! {});
     }
+    let effects = html! { @if let Some(plan) = &change.plan { (plan::effects(plan)) } };
     if change.confirmed_by > 0 {
-        return ui::callout(Tone::Good, title, html! {});
+        return ui::callout(Tone::Good, title, effects);
     }
     let prefix = if change.published { "" } else { "Signed, not yet published: " };
     let note = html! {
         p { "No other node has confirmed this yet. Keep the daemon running until one connects." }
+        (effects)
     };
     ui::callout(Tone::Warn, &format!("{prefix}{title}"), note)
 }
@@ -178,6 +192,6 @@ mod tests {
         let ending = json!({"fleet": "", "lifetime_s": 3_600});
         assert_eq!(period("validity=1h&members_end=on"), Some(ending));
         assert_eq!(period("validity=never"), Some(json!({"fleet": "", "never_expires": true})));
-        assert_eq!([period("validity=soon"), period("")], [None, None]);
+        assert_eq!(["validity=soon", "validity=30", ""].map(period), [None, None, None]);
     }
 }

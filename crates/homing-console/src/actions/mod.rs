@@ -3,11 +3,11 @@
 mod absent;
 mod assignment;
 mod fleet;
+pub(crate) mod plan;
 mod shares;
 
-use homing_api::documents::{Opening, Pending, PendingRequest, TrustChange, TrustList};
-use homing_api::trust::TrustFacts;
-use homing_api::{ApiError, Code, operations as op};
+use homing_api::documents::{Opening, Pending, PendingRequest, TrustChange};
+use homing_api::{ApiError, Code, Plan, operations as op};
 use homing_types::Service;
 use homing_types::time::parse_duration;
 use maud::{Html, html};
@@ -45,8 +45,14 @@ pub(crate) async fn perform(backend: &Backend, path: &str, form: &Fields) -> Not
 fn opened(message: &str, answers: &[Vec<u8>]) -> Html {
     let changes =
         answers.iter().filter_map(|json| serde_json::from_slice::<TrustChange>(json).ok());
-    let lines = changes.flat_map(|it| Opening::lines(it.opens.as_deref(), &it.peer.label()));
-    callout(Tone::Good, message, html! { @for line in lines { p { "This " (line) "." } } })
+    let details = html! { @for change in changes {
+        @for line in Opening::lines(change.opens.as_deref(), &change.peer.label()) {
+            p { "This " (line) "." }
+        }
+        // Those lines say what is gained, and more exactly.
+        @if let Some(plan) = change.plan { (plan::effects(&Plan { gains: Vec::new(), ..plan })) }
+    } };
+    callout(Tone::Good, message, details)
 }
 
 /// Identifies a request together with its terms, so that a peer cannot widen them unseen.
@@ -101,23 +107,6 @@ async fn decide(backend: &Backend, form: &Fields, approve: bool) -> Result<Notic
     Ok(results)
 }
 
-/// Identifies the access of a peer as a page shows it.
-pub(crate) fn access_id(trust: &TrustFacts) -> String {
-    hash(&json!([trust.state, trust.allowed]).to_string())
-}
-
-/// Keeps an old page from undoing a revocation, or from approving a request that came after it.
-async fn check_access(backend: &Backend, form: &Fields) -> Result<(), ApiError> {
-    let Some(shown) = form.optional("access") else { return Ok(()) };
-    let entries = backend.fetch::<TrustList>(op::TRUST).await?.entries;
-    let entry = entries.iter().find(|entry| entry.peer.node_id.to_string() == form.text("peer"));
-    if entry.is_some_and(|entry| access_id(&entry.trust) == shown) {
-        return Ok(());
-    }
-    let message = format!("trust in {} has changed since it was shown", form.text("name"));
-    Err(ApiError::new(Code::StaleSequence, message).hint("review it, then try again"))
-}
-
 async fn change(backend: &Backend, path: &str, form: &Fields) -> Result<Html, ApiError> {
     let (peer, name) = (form.text("peer"), form.text("name"));
     let (operation, body, message) = match path {
@@ -140,8 +129,10 @@ async fn change(backend: &Backend, path: &str, form: &Fields) -> Result<Html, Ap
         "/plan" => (op::LAB_PLAN, plan(form)?, "Started the simulations".to_owned()),
         _ => return Err(ApiError::new(Code::NotFound, "this action does not exist")),
     };
-    check_access(backend, form).await?;
-    backend.post(operation, body).await.map(|answer| opened(&message, &[answer]))
+    backend
+        .post(operation, plan::as_reviewed(form, body))
+        .await
+        .map(|answer| opened(&message, &[answer]))
 }
 
 fn terms(form: &Fields) -> Result<Value, ApiError> {
@@ -170,6 +161,10 @@ fn plan(form: &Fields) -> Result<Value, ApiError> {
 }
 
 fn seconds(form: &Fields, name: &str) -> Result<Option<u64>, ApiError> {
+    // The command line reads `30` as seconds, which nobody means in a form.
+    if let Ok(number @ 1..) = form.text(name).parse::<u64>() {
+        return Err(invalid(name, &format!("add a unit, as in {number}m, {number}h or {number}d")));
+    }
     let duration = form.optional(name).map(parse_duration).transpose();
     Ok(duration.map_err(|error| invalid(name, &error))?.map(|duration| duration.as_secs()))
 }

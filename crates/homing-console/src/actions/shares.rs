@@ -2,14 +2,14 @@
 
 use std::net::{IpAddr, SocketAddr};
 
-use homing_api::documents::NewShare;
+use homing_api::documents::{NewShare, Shares};
 use homing_api::{ApiError, operations as op};
 use homing_types::UnverifiedRecord;
 use homing_types::ticket::ShareTicket;
 use maud::html;
 use serde_json::json;
 
-use super::seconds;
+use super::{plan, seconds};
 use crate::backend::{Backend, parse};
 use crate::session::Notice;
 use crate::ui::format::time_or;
@@ -42,9 +42,10 @@ pub(super) async fn lend(backend: &Backend, form: &Fields) -> Result<Notice, Api
 
 pub(super) async fn end(backend: &Backend, form: &Fields) -> Result<Notice, ApiError> {
     let request = json!({"share": form.text("id"), "service": form.text("service")});
-    backend.post(op::SHARE_END, request).await?;
+    let ended: Shares = parse(&backend.post(op::SHARE_END, request).await?)?;
+    let effects = html! { @if let Some(plan) = &ended.plan { (plan::effects(plan)) } };
     let title = format!("Ended {}", form.text("name"));
-    Ok(vec![Ok(ui::callout(Tone::Good, &title, html! {}))])
+    Ok(vec![Ok(ui::callout(Tone::Good, &title, effects))])
 }
 
 /// Returns whether a line names no relay and only private addresses, or `None` if it is unreadable.

@@ -6,7 +6,7 @@ use homing_api::client::with_query;
 use homing_api::documents::{AuditEntry, AuditLog, TrustList};
 use homing_api::references::ReferenceList;
 use homing_api::words::count;
-use homing_api::{ApiError, Stamp, operations as op};
+use homing_api::{ApiError, Code, Stamp, operations as op};
 use homing_types::Wall;
 use maud::{Html, html};
 
@@ -42,9 +42,7 @@ impl Names {
                     .extend(member.membership.full_name().map(|n| (member.node_id.to_string(), n)));
             }
         }
-        // The list fails while it is empty and the keepers cannot be asked.
-        let list = visit.fetch::<ReferenceList>(op::REFERENCES).await;
-        for reference in list.map_or_default(|it| it.references) {
+        for reference in visit.fetch::<ReferenceList>(op::REFERENCES_KNOWN).await?.references {
             names.extend(reference.ipns.map(|ipns| (ipns, reference.reference)));
         }
         // The first name of an identifier wins.
@@ -102,6 +100,17 @@ fn trust_change(from: &str, to: &str) -> (&'static str, bool) {
 }
 
 pub(super) async fn render(visit: &Visit) -> Result<Screen, ApiError> {
+    // A filter that cannot be read must not replace its form.
+    match entries(visit).await {
+        Err(error) if matches!(error.code, Code::Usage | Code::NotFound) => {
+            let body = html! { section.card aria-label="Audit log" { (toolbar(visit)) (ui::problem(&error)) } };
+            Ok(Screen::new("Audit", "", body))
+        }
+        screen => screen,
+    }
+}
+
+async fn entries(visit: &Visit) -> Result<Screen, ApiError> {
     let names = Names::load(visit).await?;
     let since = visit.query.optional("since").map(Stamp::parse_since).transpose()?;
     let since = since.map(|since| since.to_string());
@@ -212,6 +221,7 @@ pub(super) fn change(entry: &AuditEntry) -> Html {
         "trust" => {
             (trust_change(field(entry, "from"), field(entry, "to")).0) " "
             span.muted { "(" (text("from")) " → " (text("to")) ")" }
+            @if !field(entry, "services").is_empty() { " It may use " (text("services")) "." }
         }
         "record" => (flag("withdrawn", "Withdrew its record", "Published new endpoints")),
         "reference" => { "Points to " (short("value")) }

@@ -29,6 +29,7 @@ pub(super) async fn render(visit: &Visit) -> Result<Screen, ApiError> {
     let limit = CALLS_READ_MAX.to_string();
     let mut query = [&texts[..], &[("limit", Some(limit.as_str()))]].concat();
     query.extend(outcomes.iter().map(|name| (*name, Some("true"))));
+    query.push(("before", visit.query.optional("before")));
     let path = with_query(op::CALLS, &query);
     // A name that is half typed is an error, which must not replace the form.
     let list = visit.fetch::<CallList>(&path).await;
@@ -60,6 +61,11 @@ pub(super) async fn render(visit: &Visit) -> Result<Screen, ApiError> {
 fn table(visit: &Visit, list: &CallList, is_filtered: bool) -> Html {
     let shown = one_row_each(&list.calls);
     let calls = shown.iter().rev().take(PAGE_ROWS);
+    let next_page = if shown.len() > PAGE_ROWS {
+        shown.get(shown.len() - PAGE_ROWS)
+    } else {
+        list.calls.first().filter(|_| list.calls.len() >= CALLS_READ_MAX)
+    };
     let rows = html! { @for call in calls { tr id={ "call-" (call.id) } { (row(visit, call)) } } };
     let columns = ["When", "Peer", "Service", "Request", "Outcome", "Rule", "Size", "Took"];
     let nothing = if is_filtered { "No call matches." } else { "No call has been recorded yet." };
@@ -68,8 +74,11 @@ fn table(visit: &Visit, list: &CallList, is_filtered: bool) -> Html {
             (ui::callout(Tone::Warn, &format!("{} could not be recorded", count(list.dropped, "call")), html! {}))
         }
         div.calls { (ui::table("Calls", &columns, rows, ui::empty(nothing, ""))) }
-        @if shown.len() > PAGE_ROWS || list.calls.len() >= CALLS_READ_MAX {
-            p.muted { "For earlier calls, narrow the filters or run " (ui::code("homing calls --since 1d")) }
+        p.pager {
+            @if visit.query.optional("before").is_some() { a.button href=(visit.link("before", "")) { "Newest" } }
+            @if let Some(oldest) = next_page {
+                a.button href=(visit.link("before", &oldest.id.to_string())) { "Older" }
+            }
         }
     }
 }

@@ -2,14 +2,15 @@
 
 use homing_api::documents::{FleetDetails, FleetMember, FleetMembers, InvitationStatus};
 use homing_api::fleet_preview::FleetPreview;
-use homing_api::fleets::Fleet;
+use homing_api::fleets::{Fleet, FleetChange};
 use homing_api::words::count;
-use homing_api::{ApiError, Code, operations as op};
+use homing_api::{ApiError, Code, Plan, operations as op};
 use maud::{Html, html};
 use serde_json::{Value, json};
 
 use super::rosters::source;
 use super::{assignment, fleets, invitations};
+use crate::actions::plan;
 use crate::backend::parse;
 use crate::routes::check_admin;
 use crate::ui::format::{argument, time};
@@ -78,6 +79,7 @@ pub(super) async fn preview(
 
 pub(super) fn remarks(preview: &FleetPreview) -> Html {
     html! {
+        @if let Some(plan) = &preview.plan { (plan::access(plan)) }
         @for warning in &preview.warnings { (ui::callout(Tone::Warn, "Warning", html! { p { (ui::hint(warning)) } })) }
         @for note in &preview.notes { (ui::callout(Tone::Quiet, "Note", html! { p { (ui::hint(note)) } })) }
     }
@@ -91,7 +93,18 @@ async fn assigning(
 ) -> Result<(String, Html), ApiError> {
     let roster: FleetMembers = visit.fetch(&source(op::FLEET_MEMBERS, fleet)).await?;
     let member = member(&roster, fleet, id)?;
-    Ok((fleets::summary(member).label(), fields(member)))
+
+    // The dry run of a change that changes nothing tells the basis of what the form shows.
+    let tags = &member.membership.tags;
+    let request = json!({"fleet": fleet.id, "member": id, "tags": tags, "dry_run": true});
+    let present: FleetChange =
+        parse(&visit.session.backend.post(op::FLEET_ASSIGN, request).await?)?;
+    Ok((fleets::summary(member).label(), html! { (fields(member)) (basis(present.plan.as_ref())) }))
+}
+
+/// Binds a form to the state that it shows.
+fn basis(plan: Option<&Plan>) -> Html {
+    forms::hidden("basis", plan.map_or("", |plan| &plan.basis))
 }
 
 async fn removal(visit: &Visit, fleet: &Fleet, id: &str) -> Result<(String, Html), ApiError> {
@@ -101,7 +114,10 @@ async fn removal(visit: &Visit, fleet: &Fleet, id: &str) -> Result<(String, Html
     let plan =
         if is_local { preview(visit, fleet, "remove", id).await? } else { FleetPreview::default() };
     let effects = html! {
-        p { (label) " loses access to every member, and its open streams are closed. Its key cannot join again." }
+        p {
+            (label) " loses access to every member, and its open streams are closed. Its key cannot "
+            "join again, unless you readmit it with " (ui::code("homing fleet readmit")) "."
+        }
         p { "Grants beyond the policy, here or at other members, stay until they are revoked." }
         @if plan.removed.len() > 1 { (losses(&plan, &roster)) }
         @if let Some(invitation) = &plan.invitation {
@@ -116,6 +132,7 @@ async fn removal(visit: &Visit, fleet: &Fleet, id: &str) -> Result<(String, Html
             p { "While its invitation is open, its token can still admit new keys." }
         }
         (remarks(&plan))
+        (basis(plan.plan.as_ref()))
     };
     Ok((label, effects))
 }
@@ -133,6 +150,7 @@ async fn revocation(visit: &Visit, fleet: &Fleet, id: &str) -> Result<(String, H
         p { "Its token stops working, and everyone who joined with it is removed. This cannot be undone." }
         (losses(&plan, &roster))
         (remarks(&plan))
+        (basis(plan.plan.as_ref()))
         p.muted { "To stop the token and keep its members, close the invitation instead." }
     };
     Ok((label(&status), effects))

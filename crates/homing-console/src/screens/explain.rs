@@ -104,10 +104,18 @@ fn steps(explanation: &Explanation) -> Html {
         (None, Some(_)) => {
             (Tone::Info, "No step fails, but some cannot be checked here".to_owned())
         }
-        (None, None) => (Tone::Good, "The call works".to_owned()),
+        (None, None) => (Tone::Good, "The call works now".to_owned()),
     };
     html! {
-        (ui::callout(tone, &verdict, html! {}))
+        (ui::callout(tone, &verdict, html! {
+            p { "This judges the present rules and state. An earlier call may have met others." }
+            @if is_partial {
+                p {
+                    "The map does not know which requests were denied. "
+                    a href="/calls?denied=true" { "Calls" } " lists them, on the caller and on the host."
+                }
+            }
+        }))
         ol.steps { @for step in &explanation.steps { li {
             strong { (untrusted(&capitalize(&step.step))) }
             span { (state(step.state)) }

@@ -55,6 +55,7 @@ pub(super) fn label(invitation: &Invitation) -> String {
 fn form(visit: &Visit, fleet: &Fleet) -> Html {
     let controls = html! { div.stack {
         div.toolbar {
+            (forms::field("Label", "label", "", "optional"))
             (forms::field("Tags", "tags", "", "worker, gpu"))
             (forms::field("Reserved name", "name", "", "none, or db-*"))
             (forms::field("Uses", "uses", "", "unlimited"))
@@ -135,7 +136,11 @@ fn row(fleet: &Fleet, status: &InvitationStatus) -> Html {
     let query = [("fleet", Some(fleet.id.as_str())), ("q", Some(invitation.id.as_str()))];
     let is_endless = invitation.expires.0 >= NEVER;
     ui::cells(&[
-        &html! { p.name { (untrusted(&label(invitation))) } (ui::code(&format!("{:.10}", invitation.id))) },
+        &html! {
+            p.name { (untrusted(&label(invitation))) }
+            @if let Some(label) = &invitation.label { (label) " " }
+            (ui::code(&format!("{:.10}", invitation.id)))
+        },
         &ui::badge(tone, word),
         &uses,
         &html! { @if is_endless { "never" } @else { (time(invitation.expires)) } },

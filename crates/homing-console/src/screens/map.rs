@@ -40,11 +40,14 @@ pub(super) async fn render(visit: &Visit) -> Result<Screen, ApiError> {
         let denied = tools.flat_map(|(_, tools)| tools).find(|called| called.edge.denied > 0);
         explain::of_edge(edge, denied.map(|called| called.tool.as_str()), fleet_name)
     };
+    let why_failed = |edge: &CallEdge| explain::of_edge(edge, None, fleet_name);
+    let why_listed: &dyn Fn(&CallEdge) -> String =
+        if outcome(visit) == "failed" { &why_failed } else { &why };
     let opened: Vec<_> = search.split_whitespace().map(tag_of).collect();
     let context = traffic::Context {
         opened: &opened,
-        explain_denial: &why,
-        explain_failure: &|edge| explain::of_edge(edge, None, fleet_name),
+        explain_denial: why_listed,
+        explain_failure: &why_failed,
         search: &|text| visit.link("q", text),
     };
     let drawn: Vec<_> = edges.iter().map(|(edge, _)| *edge).collect();
@@ -57,7 +60,7 @@ pub(super) async fn render(visit: &Visit) -> Result<Screen, ApiError> {
             @if edges.is_empty() { (ui::empty(nothing, "")) } @else { (traffic::draw(&drawn, &context)) }
         }
         (gaps(visit, &map, fleet.is_some()))
-        @if !edges.is_empty() { (ui::card("Edges", table(visit, &edges, &why))) }
+        @if !edges.is_empty() { (ui::card("Edges", table(visit, &edges, why_listed))) }
     };
     let total =
         |part: fn(&CallEdge) -> u64| map.edges.iter().map(part).fold(0, u64::saturating_add);

@@ -1,13 +1,13 @@
 //! Edits a fleet's policy: a draft is compared with the current policy and tested, then signed.
 //!
 //! The form carries all state. It names the policy that the draft started from and the text that
-//! was previewed, and a draft is signed only if neither has changed. The screen is never refreshed.
+//! was previewed, and the daemon signs a draft only on that basis. The screen is never refreshed.
 
 use homing_api::documents::FleetPolicy;
 use homing_api::fleet_preview::FleetPreview;
 use homing_api::fleets::{Fleet, FleetChange, FleetList};
 use homing_api::words::count;
-use homing_api::{ApiError, operations as op};
+use homing_api::{ApiError, Code, operations as op};
 use maud::{Html, html};
 use serde_json::json;
 
@@ -38,7 +38,7 @@ pub(crate) enum Outcome {
 struct Draft<'a> {
     fleet: &'a str,
     text: &'a str,
-    /// The [`revision`] that the text was written against.
+    /// The `basis` of the policy that the text was written against.
     base: &'a str,
 }
 
@@ -47,7 +47,7 @@ pub(super) async fn render(visit: &Visit) -> Result<Screen, ApiError> {
         return Ok(fleets::without_fleet("Edit the policy"));
     };
     let current = current(visit, &fleet).await?;
-    let draft = Draft { fleet: &fleet.id, text: &current.text, base: &revision(&current) };
+    let draft = Draft { fleet: &fleet.id, text: &current.text, base: &current.basis };
     if let Some(fingerprint) = visit.query.optional("earlier") {
         let text = history::earlier_policy(visit, &fleet, fingerprint).await?;
         let review = review(visit, &fleet, &current, &text).await;
@@ -73,16 +73,22 @@ async fn advance(visit: &Visit, form: &Fields, draft: &Draft<'_>) -> Result<Outc
     let known = visit.fetch::<FleetList>(op::FLEETS).await?.fleets;
     let fleet = fleets::find(&known, draft.fleet)?;
     let current = current(visit, fleet).await?;
-    let revision = revision(&current);
-    if draft.base != revision && form.text("rebase") != revision {
-        let review = html! { (overtaken(&current, &revision)) (changes(&current, draft.text)) };
-        return Ok(Outcome::Editing(editor(visit, draft, review)));
-    }
+    let base = form.optional("rebase").unwrap_or(draft.base);
+    let overtaken = || {
+        let review = html! { (overtaken(&current)) (changes(&current, draft.text)) };
+        Ok(Outcome::Editing(editor(visit, draft, review)))
+    };
+
     let confirmed = form.optional("sign");
     if confirmed == Some(hash(draft.text).as_str()) {
-        let request = json!({"fleet": fleet.id, "policy": draft.text});
-        let reply = visit.session.backend.post(op::FLEET_POLICY_SET, request).await?;
-        let change: FleetChange = parse(&reply)?;
+        // The preview has shown what the draft undoes.
+        let request =
+            json!({"fleet": fleet.id, "policy": draft.text, "basis": base, "force": true});
+        let change: FleetChange =
+            match visit.session.backend.post(op::FLEET_POLICY_SET, request).await {
+                Err(error) if error.code == Code::StaleSequence => return overtaken(),
+                reply => parse(&reply?)?,
+            };
         let title = if change.changed {
             "Signed the new policy"
         } else {
@@ -91,6 +97,10 @@ async fn advance(visit: &Visit, form: &Fields, draft: &Draft<'_>) -> Result<Outc
         let next = source("/policy", fleet);
         return Ok(Outcome::Signed { notice: signed(title, &change), next });
     }
+
+    if base != current.basis {
+        return overtaken();
+    }
     let review = review(visit, fleet, &current, draft.text).await;
     let review = html! {
         @if confirmed.is_some() {
@@ -98,7 +108,7 @@ async fn advance(visit: &Visit, form: &Fields, draft: &Draft<'_>) -> Result<Outc
         }
         (review)
     };
-    Ok(Outcome::Editing(editor(visit, &Draft { base: &revision, ..*draft }, review)))
+    Ok(Outcome::Editing(editor(visit, &Draft { base, ..*draft }, review)))
 }
 
 /// Shows what a text changes, and either the button that signs it or why it cannot be signed.
@@ -118,11 +128,6 @@ async fn current(visit: &Visit, fleet: &Fleet) -> Result<FleetPolicy, ApiError> 
     visit.fetch(&source(op::FLEET_POLICY, fleet)).await
 }
 
-/// Identifies a policy. Its version is not enough, because two signers can use the same one.
-fn revision(policy: &FleetPolicy) -> String {
-    hash(&format!("{} {}", policy.version, policy.text))
-}
-
 fn editor(visit: &Visit, draft: &Draft<'_>, review: Html) -> Screen {
     let back = homing_api::client::with_query("/policy", &[("fleet", Some(draft.fleet))]);
     let text = html! {
@@ -140,13 +145,13 @@ fn editor(visit: &Visit, draft: &Draft<'_>, review: Html) -> Screen {
     Screen { live: false, ..screen }
 }
 
-fn overtaken(current: &FleetPolicy, revision: &str) -> Html {
+fn overtaken(current: &FleetPolicy) -> Html {
     let details = html! {
         p {
             "Nothing was signed. Version " (current.version) " is in force, and the removed lines "
             "below are what your draft would undo. Copy what you want to keep."
         }
-        p { button name="rebase" value=(revision) { "Continue from version " (current.version) } }
+        p { button name="rebase" value=(current.basis) { "Continue from version " (current.version) } }
     };
     ui::callout(Tone::Bad, "The policy changed while you were editing", details)
 }

@@ -19,8 +19,18 @@ use crate::visit::{Screen, Visit};
 /// The latest versions that a reference's page lists.
 const HISTORY_ROWS: usize = 256;
 
+/// Lists the references. The screen is refreshed often, so it leaves asking the keepers to the
+/// daemon's upkeep, unless a new host has to get its references back.
+async fn list(visit: &Visit) -> Result<Vec<Reference>, ApiError> {
+    let known = visit.fetch::<ReferenceList>(op::REFERENCES_KNOWN).await?.references;
+    if !known.is_empty() {
+        return Ok(known);
+    }
+    Ok(visit.fetch::<ReferenceList>(op::REFERENCES).await?.references)
+}
+
 pub(super) async fn render(visit: &Visit) -> Result<Screen, ApiError> {
-    let references = visit.fetch::<ReferenceList>(op::REFERENCES).await?.references;
+    let references = list(visit).await?;
     let content: ContentList = visit.fetch(op::CONTENT).await?;
     let mut rows = Vec::new();
     for reference in references.iter().skip(visit.offset("offset")).take(PAGE_ROWS) {
@@ -59,7 +69,7 @@ pub(super) async fn render(visit: &Visit) -> Result<Screen, ApiError> {
 }
 
 pub(super) async fn render_one(visit: &Visit, name: &str) -> Result<Screen, ApiError> {
-    let references = visit.fetch::<ReferenceList>(op::REFERENCES).await?.references;
+    let references = list(visit).await?;
     let missing = || {
         ApiError::new(Code::NotFound, "this reference is not known here").hint("homing ref list")
     };

@@ -73,7 +73,8 @@ fn item(request: &PendingRequest, is_admin: bool) -> Html {
             p.inline {
                 (peers::link(&request.peer))
                 (ui::identifier(&request.peer.address.to_string()))
-                @if request.seen_before { (ui::badge(Tone::Quiet, "Known")) }
+                @if request.was_refused { (ui::badge(Tone::Warn, "Rejected or revoked before")) }
+                @else if request.seen_before { (ui::badge(Tone::Quiet, "Known")) }
                 @else { (ui::badge(Tone::Info, "New identity")) }
                 @if request.services.iter().flatten().any(Service::is_console) {
                     (ui::badge(Tone::Warn, "Asks for the console"))

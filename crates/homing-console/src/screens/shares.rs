@@ -10,13 +10,25 @@ use crate::ui::format::{capitalize, time_or};
 use crate::ui::{self, Tone, forms, peers};
 use crate::visit::Visit;
 
+const ELSEWHERE: &str = "To lend a service of another member, use that member's console.";
+
 /// Shows the shares, and offers to lend one of the `exposed` services.
 pub(super) async fn render(visit: &Visit, exposed: &[&Service]) -> Html {
     let list = match visit.fetch::<Shares>(op::SHARES).await {
         Ok(shares) => table(visit, &shares.lent),
         Err(error) => ui::problem(&error),
     };
-    ui::card("Shares", html! { @if !exposed.is_empty() { (form(visit, exposed)) } (list) })
+    ui::card(
+        "Shares",
+        html! {
+            @if exposed.is_empty() {
+                p.muted { "An agent lends only its own services, and this one exposes none. " (ELSEWHERE) }
+            } @else {
+                (form(visit, exposed))
+            }
+            (list)
+        },
+    )
 }
 
 fn form(visit: &Visit, exposed: &[&Service]) -> Html {
@@ -24,12 +36,16 @@ fn form(visit: &Visit, exposed: &[&Service]) -> Html {
         div.toolbar {
             label.field {
                 span { "Service to lend" }
-                select name="service" { @for service in exposed { option { (service) } } }
+                // Without the empty choice, a service that goes away would leave another selected.
+                select name="service" required {
+                    option value="" { "choose…" }
+                    @for service in exposed { option value=(service) { (service) } }
+                }
             }
             (forms::field("Expires after", "expiry", "", "optional: 12h, 7d"))
             button.primary { "Lend" }
         }
-        p.muted { "This shows a line to send to someone outside your fleet. It opens only this service." }
+        p.muted { "This shows a line to send to someone outside your fleet. It opens only this service. " (ELSEWHERE) }
     } };
     forms::action(visit, "/share", &[], controls)
 }

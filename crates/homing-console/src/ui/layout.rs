@@ -25,6 +25,7 @@ const GROUPS: [&[Section]; 2] = [
         ("/references", "References", "M4 2h8v12l-4-3-4 3z"),
         ("/audit", "Audit", "M3 1.5h7l3 3v10H3zM6 8h4M6 11h4"),
         ("/network", "Network", "M6 2h4v4H6zM1.5 10h4v4h-4zM10.5 10h4v4h-4zM7 6l-3 4M9 6l3 4"),
+        ("/dht", "DHT", "M8 2a6 6 0 1 0 .01 0M8 2l4.2 10.2M8 2L2.4 10"),
         ("/settings", "Settings", "M2 4h12M2 8h12M2 12h12M5 2.5v3M11 6.5v3M7 10.5v3"),
     ],
 ];

@@ -104,10 +104,16 @@ pub(crate) fn problem(error: &ApiError) -> Html {
 
 /// Shows advice, formatting the command that ends any of its clauses as code.
 pub(crate) fn hint(text: &str) -> Html {
+    if text.starts_with("homing ") { phrase(text) } else { phrase(&capitalize(text)) }
+}
+
+/// Shows a part of a sentence, and the commands in it as code.
+pub(crate) fn phrase(text: &str) -> Html {
     let text = format::truncate(text, 2 * TEXT_CHARS_MAX);
     html! { @for (index, clause) in text.split("; ").enumerate() {
         @let (advice, command) = clause.split_at(clause.find("homing ").unwrap_or(clause.len()));
-        @if index == 0 { (untrusted(&capitalize(advice))) } @else { "; " (untrusted(advice)) }
+        @if index > 0 { "; " }
+        (untrusted(advice))
         @if !command.is_empty() { (code(command)) }
     } }
 }

@@ -52,9 +52,17 @@ function morphAttributes(node, fresh) {
   }
 }
 
+/**
+ * Tells which nodes are the same. A choice never turns into another, since the user may have made it.
+ * @param {Node} node
+ */
+function key(node) {
+  const isChoice = node instanceof Element && node.matches("option, [type=checkbox], [type=radio]");
+  return [node.nodeName, node instanceof Element && node.id, isChoice && node.getAttribute("value")].join();
+}
+
 /** @type {(parent: Element, fresh: Element) => void} */
 function morphChildren(parent, fresh) {
-  const key = (/** @type {Node} */ node) => node.nodeName + (node instanceof Element ? node.id : "");
   const unused = [...parent.childNodes];
   const children = [...fresh.childNodes].map((wanted) => {
     const position = unused.findIndex((node) => key(node) === key(wanted));

@@ -45,7 +45,10 @@ export class LiveScreen {
     const unknown = callout("bad", "The daemon did not answer", "The change may not have been made.");
     const notice = document.getElementById("notice");
     notice?.replaceChildren(...(results ?? [unknown]));
-    notice?.focus();
+    // A preview has no notice, and on a phone its result is below the draft.
+    const review = results?.length === 0 ? document.getElementById("card-review") : null;
+    if (review) review.scrollIntoView({ block: "nearest" });
+    else notice?.focus();
   }
 
   /** Hidden tabs disconnect, because browsers allow only six connections per origin. */
@@ -84,8 +87,9 @@ export class LiveScreen {
   #show(page) {
     if (!page?.getElementById("screen")) {
       const advice =
-        "This page shows the last known state. To continue, run homing up and then homing console.";
-      this.#report(page?.querySelector(".callout") ?? callout("bad", "The daemon is not responding", advice));
+        "This page shows the last known state. The console or its daemon has stopped. " +
+        "To continue, run homing console, after homing up if necessary.";
+      this.#report(page?.querySelector(".callout") ?? callout("bad", "The console is not responding", advice));
       return;
     }
     this.#report();

@@ -56,16 +56,20 @@ enhance(document);
 document.addEventListener("submit", async (event) => {
   const { target: form, submitter } = event;
   if (!(form instanceof HTMLFormElement) || form.method !== "post") return;
+  // The second half of a double click must not submit the form again.
+  if (document.body.classList.contains("loading")) return event.preventDefault();
+  document.body.classList.add("loading");
   // These buttons lead to another screen.
   if (submitter?.hasAttribute("data-native")) return;
   event.preventDefault();
-  if (document.body.classList.contains("loading")) return;
-  document.body.classList.add("loading");
   await live.submit(submitter?.getAttribute("formaction") ?? form.action, fields(form, submitter));
   document.body.classList.remove("loading");
   // Leftover terms must not apply to the next approval. A draft keeps what was typed meanwhile.
   if (!document.querySelector("#notice .bad") && !form.querySelector("textarea")) form.reset();
 });
+
+// Back may bring a page as it was left.
+addEventListener("pageshow", () => document.body.classList.remove("loading"));
 
 document.addEventListener("input", ({ target }) => {
   if (!(target instanceof HTMLInputElement) || !target.form) return;

@@ -272,6 +272,9 @@ fn describe_fleet(event: &FleetEvent, who: &dyn Fn(&NodeId) -> PeerSummary) -> E
             ("fleet_invitation_revoked", None, json!({"invitation": invitation}))
         }
         C::Confirmed { member } => ("fleet_member_confirmed", Some(who(member)), json!({})),
+        C::Reassigned { member, name, tags } => {
+            ("fleet_member_reassigned", Some(who(member)), json!({"name": name, "tags": tags}))
+        }
         C::Readmitted { member } => ("fleet_member_readmitted", Some(who(member)), json!({})),
         C::Extended { invitation } => {
             ("fleet_invitation_extended", None, json!({"invitation": invitation}))

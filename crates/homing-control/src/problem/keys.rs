@@ -17,7 +17,7 @@ pub fn replaced(later: &Certificate) -> ApiError {
     ApiError::new(Code::KeyReplaced, "this agent's key has been replaced")
         .why(format!("its root issued a later key at {at}, so peers refuse this one"))
         .hint(format!(
-            "to run the agent here: {HOMING} key issue --root FILE, then: {HOMING} restart"
+            "to run the agent here: {HOMING} key issue --root FILE --renew, then: {HOMING} restart"
         ))
 }
 

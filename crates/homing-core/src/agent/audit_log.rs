@@ -1,7 +1,7 @@
 //! Creates audit log entries; each [`Output::Audit`] precedes the outputs that announce the change.
 
 use homing_types::permit::describe_limits;
-use homing_types::{Certificate, InstanceId, NodeId, Record, Reference};
+use homing_types::{Certificate, InstanceId, NodeId, Record, Reference, Scope, Service};
 
 use super::context::Context;
 use crate::audit::Hash;
@@ -23,14 +23,22 @@ impl<P> Context<'_, P> {
         let pair = self.statements.trust.pair(peer);
         let ours = pair.and_then(|p| p.ours.as_ref()).map(|s| Hash::digest(s.bytes()));
         let theirs = pair.and_then(|p| p.theirs.as_ref()).map(|s| Hash::digest(s.bytes()));
-        let limits = pair.and_then(|p| p.ours.as_ref()).filter(|s| s.consents(self.now));
-        let mut text = limits.map_or_default(|s| describe_limits(s.limits()));
-        while text.len() > FIELD_BYTES_MAX {
-            text.pop();
-        }
-        let limits = (!text.is_empty()).then_some(text);
+
+        let consent = pair.and_then(|p| p.ours.as_ref()).filter(|s| s.consents(self.now));
+        let field = |mut text: String| {
+            text.truncate(text.floor_char_boundary(FIELD_BYTES_MAX));
+            (!text.is_empty()).then_some(text)
+        };
+        let limits = consent.and_then(|s| field(describe_limits(s.limits())));
+        let services = consent.and_then(|s| match s.approved_scope() {
+            Scope::All => Some("all".to_owned()),
+            Scope::Only(only) => {
+                field(only.iter().map(Service::as_str).collect::<Vec<_>>().join(", "))
+            }
+        });
+
         let (from, to) = (from.label().into(), to.label().into());
-        self.audit(Fact::Trust(TrustChange { peer, from, to, ours, theirs, limits }));
+        self.audit(Fact::Trust(TrustChange { peer, from, to, ours, theirs, limits, services }));
     }
 
     /// Logs a new version or the withdrawal of a reference.

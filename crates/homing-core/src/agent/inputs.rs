@@ -151,7 +151,12 @@ impl Agent {
         let (inner, options) = GrantOptions::split(&command);
         let is_handshake = matches!(inner, Command::Handshake { .. });
         let is_approval = matches!(inner, Command::Approve { .. } | Command::ApproveIf { .. });
-        let command = if is_approval { inner.clone() } else { command };
+        let is_refusal = options.is_dry_run
+            && matches!(
+                inner,
+                Command::Reject { .. } | Command::Revoke { .. } | Command::ResetTrust { .. }
+            );
+        let command = if is_approval || is_refusal { inner.clone() } else { command };
         let outcome = match command {
             Command::BeyondPolicy(_) | Command::Limited(..) | Command::Offering(..)
                 if !is_handshake =>
@@ -159,6 +164,9 @@ impl Agent {
                 Err(Failure::Invalid(
                     "only a handshake or approval can have limits or go beyond a policy".into(),
                 ))
+            }
+            Command::DryRun(_) if !is_handshake => {
+                Err(Failure::Invalid("only a change of trust has a dry run".into()))
             }
             Command::Answering(..) => {
                 Err(Failure::Invalid("only an approval can answer a request".into()))
@@ -168,6 +176,7 @@ impl Agent {
             | Command::BeyondPolicy(_)
             | Command::Limited(..)
             | Command::Offering(..)
+            | Command::DryRun(_)
             | Command::Resolve { .. }
             | Command::Ping { .. }
             | Command::Connect { .. }
@@ -214,9 +223,9 @@ impl Agent {
                 self.part::<Statements>().withdraw_shares(&service)
             }
             Command::Share(ShareCommand::End(share)) => self.part::<Statements>().end_share(&share),
-            Command::Reject { peer } => self.part::<Statements>().reject(&peer),
-            Command::Revoke { peer } => self.part::<Statements>().revoke(&peer),
-            Command::ResetTrust { peer } => self.part::<Statements>().reset(&peer),
+            Command::Reject { peer } => self.part::<Statements>().reject(&peer, &options),
+            Command::Revoke { peer } => self.part::<Statements>().revoke(&peer, &options),
+            Command::ResetTrust { peer } => self.part::<Statements>().reset(&peer, &options),
             Command::Alias { name, peer: None } => self.part::<Directory>().set_alias(name, None),
             Command::ConfirmStatements(peers) => self.part::<Statements>().confirm(&peers),
             Command::Retire(tombstone) => self.part::<Directory>().retire(*tombstone),

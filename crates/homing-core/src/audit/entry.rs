@@ -124,6 +124,10 @@ pub struct TrustChange {
     #[n(6)]
     #[serde(skip_serializing_if = "Option::is_none")]
     pub limits: Option<String>,
+    /// The services that this consent opens to the peer, in words.
+    #[n(7)]
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub services: Option<String>,
 }
 
 /// A key event, such as `delegated`, `superseded` or `withdrawn`.
@@ -261,7 +265,11 @@ impl Fact {
                 let previous = u.previous.as_deref().unwrap_or_default();
                 vec![&u.name, &u.value, previous]
             }
-            Fact::Trust(c) => vec![&c.from, &c.to, c.limits.as_deref().unwrap_or_default()],
+            Fact::Trust(c) => {
+                let [limits, services] =
+                    [&c.limits, &c.services].map(|it| it.as_deref().unwrap_or_default());
+                vec![&c.from, &c.to, limits, services]
+            }
             Fact::Key(e) => vec![&e.event, &e.purpose],
             Fact::Evidence(v) => vec![&v.evidence, &v.verdict],
             Fact::Role(c) => vec![&c.role],

@@ -254,6 +254,10 @@ impl Fleets {
         if self.peers.contains_key(&node) {
             self.report(node);
         }
+        let is_reassigned = previous
+            .as_ref()
+            .map(|it| &it.membership)
+            .is_some_and(|it| it.name != membership.name || !it.has_tags(&membership.tags));
         if let Some(previous) = previous {
             self.carry_over(now, &previous);
         }
@@ -270,8 +274,13 @@ impl Fleets {
             self.notify(id, FleetChange::Admitted { member: node, name, invitation });
         }
         // Every member would otherwise log every other member's confirmation.
-        if is_valid && is_newly_confirmed && (node == self.me || self.fleets[&id].administered) {
+        let is_logged = is_valid && (node == self.me || self.fleets[&id].administered);
+        if is_logged && is_newly_confirmed {
             self.notify(id, FleetChange::Confirmed { member: node });
+        }
+        if is_logged && is_renewal && is_reassigned {
+            let (name, tags) = (membership.name.clone(), membership.tags.clone());
+            self.notify(id, FleetChange::Reassigned { member: node, name, tags });
         }
         if let Some(name) = &former_name {
             self.announce_release(now, id, node, name);

@@ -78,6 +78,7 @@ use limits::ROUND;
 pub use members::{Affected, Interest};
 pub use offers::Callers;
 pub use queries::Need;
+pub use relays::in_use::relays_in_use;
 pub use relays::{RelayCandidates, stored_relay_candidates};
 pub use rows::stored_memberships;
 pub(crate) use stand_ins::choose_for_token;

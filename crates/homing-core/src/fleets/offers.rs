@@ -65,6 +65,13 @@ impl Fleets {
         }
     }
 
+    /// Returns what the owner has chosen to offer to a fleet.
+    #[must_use]
+    pub fn offer(&self, id: FleetId) -> Scope {
+        let held = self.fleets.get(&id).and_then(|fleet| self.latest(fleet));
+        self.choice(id, held).map_or(Scope::All, |choice| Scope::Only(choice.into_iter().collect()))
+    }
+
     /// Returns the only services that the owner wants to offer, if there is such a limit.
     fn choice(&self, id: FleetId, held: Option<&Membership>) -> Option<Vec<Service>> {
         self.offers.get(&id).cloned().unwrap_or_else(|| held.and_then(signed_choice))

@@ -21,6 +21,18 @@ pub(super) struct Renewal<'a> {
     pub at: Wall,
 }
 
+/// What a token does to this agent's membership.
+enum Joining {
+    /// Nothing, because the agent has something better.
+    Ignored,
+    /// The name and the tags that an administrator has assigned stay.
+    Assigned,
+    Member {
+        membership: Box<Membership>,
+        is_new: bool,
+    },
+}
+
 impl Fleets {
     /// Joins a fleet and returns whether anything changed. The token is ignored if this agent has
     /// something better. One that has expired gives a [provisional](is_provisional) membership.
@@ -34,8 +46,55 @@ impl Fleets {
         name: Option<Name>,
         ephemeral: bool,
     ) -> Result<bool, Failure> {
-        let notices: Vec<Notice> = token.ledger().notices().cloned().collect();
-        let ledger = self.preview(now, notices.clone())?;
+        let (membership, is_new) = match self.decide_join(now, token, name, ephemeral)? {
+            Joining::Ignored => return Ok(false),
+            Joining::Assigned => return Ok(self.keep_assignment(now, token)),
+            Joining::Member { membership, is_new } => (membership, is_new),
+        };
+
+        let id = token.ledger().id();
+        let is_held = self.fleets.get(&id).is_some_and(|it| it.directory.member(self.me).is_some());
+        self.open(id, token.ledger().name());
+        if !is_held && !self.left.contains(&id) {
+            self.note_blank_start(id);
+        }
+        self.merge(now, id, token.ledger().notices().cloned().collect(), None);
+        if self.left.remove(&id) {
+            self.write(id, Row::Left, None);
+        }
+        self.note_decision(id);
+        self.adopt_relays(token, is_new);
+        if is_new {
+            self.adopt(now, *membership);
+        }
+        Ok(is_new)
+    }
+
+    /// Returns the membership that [`Fleets::join`] would give this agent, if it would give it one.
+    ///
+    /// # Errors
+    /// Those of [`Fleets::join`].
+    pub fn membership_after_join(
+        &self,
+        now: Now,
+        token: &Token,
+        name: Option<Name>,
+        ephemeral: bool,
+    ) -> Result<Option<Membership>, Failure> {
+        Ok(match self.decide_join(now, token, name, ephemeral)? {
+            Joining::Member { membership, is_new: true } => Some(*membership),
+            _ => None,
+        })
+    }
+
+    fn decide_join(
+        &self,
+        now: Now,
+        token: &Token,
+        name: Option<Name>,
+        ephemeral: bool,
+    ) -> Result<Joining, Failure> {
+        let ledger = self.preview(now, token.ledger().notices().cloned().collect())?;
         let id = ledger.id();
         let invalid = |error| failure(ledger.name(), FleetCause::Own(error));
         let own = self.fleets.get(&id).and_then(|fleet| fleet.directory.member(self.me));
@@ -52,19 +111,19 @@ impl Fleets {
         let notice = match best {
             Some(best) if invitation_of(best).key == token.invitation().key => best,
             // A boot script passes the same token for years, and it must not undo a later join.
-            Some(best) if offered.issued() < best.issued() => return Ok(false),
+            Some(best) if offered.issued() < best.issued() => return Ok(Joining::Ignored),
             Some(best) if Standing::of(&ledger, best) > Standing::AnyHolder => {
-                return Ok(self.keep_assignment(now, token));
+                return Ok(Joining::Assigned);
             }
             // A later token that is about to end would only be handed back.
             Some(_) if basis::handback(offered).is_some_and(|at| at <= now.wall) => {
                 return match invitation_of(offered).expires {
                     at if at <= now.wall => Err(invalid(FleetError::InvitationExpired { at })),
-                    _ => Ok(false),
+                    _ => Ok(Joining::Ignored),
                 };
             }
             // The member follows the fleet already, and renews if that has extended the invitation.
-            None if held.is_some_and(has_ended_with_token) => return Ok(false),
+            None if held.is_some_and(has_ended_with_token) => return Ok(Joining::Ignored),
             // The checks below say why the token cannot be used.
             _ => offered,
         };
@@ -112,21 +171,7 @@ impl Fleets {
         let is_nameless = terms.name.is_none() && standing.is_none();
         let named = is_nameless.then(|| sign(suggested).ok()).flatten();
         let membership = named.map_or_else(|| sign(terms), Ok).map_err(invalid)?;
-        let is_unknown = held.is_none() && !self.left.contains(&id);
-        self.open(id, ledger.name());
-        if is_unknown {
-            self.note_blank_start(id);
-        }
-        self.merge(now, id, notices, None);
-        if self.left.remove(&id) {
-            self.write(id, Row::Left, None);
-        }
-        self.note_decision(id);
-        self.adopt_relays(token, !unchanged);
-        if !unchanged {
-            self.adopt(now, membership);
-        }
-        Ok(!unchanged)
+        Ok(Joining::Member { membership: Box::new(membership), is_new: !unchanged })
     }
 
     /// Adds and spreads one fleet's notices, and returns whether any was new.

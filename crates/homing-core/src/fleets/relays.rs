@@ -1,5 +1,7 @@
 //! Chooses the relays that this node uses for each fleet, and those that its own relay peers with.
 
+pub(super) mod in_use;
+
 use std::cmp::Reverse;
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::SocketAddr;

@@ -6,6 +6,7 @@ use homing_types::attestation::Requirement;
 use homing_types::fleet::{MemberName, TagRef};
 use homing_types::permit::GrantLimits;
 use homing_types::record::CardRef;
+use homing_types::statement::SignedStatement;
 use homing_types::{
     Address, InstanceId, MessageId, Name, NodeId, Record, Scope, Service, ServiceProtocols, Wall,
 };
@@ -108,6 +109,9 @@ pub enum Command {
     /// Runs an approval that answers only the request with this [ID](crate::view::RequestView::id).
     /// Without an ID it answers none, and only changes a grant that is in force.
     Answering(Option<String>, Box<Command>),
+    /// Works out a handshake, approval, rejection, revocation or reset, and changes nothing. If it
+    /// would change something, the answer is [`Answer::WouldSign`].
+    DryRun(Box<Command>),
     /// Lends or borrows a service.
     Share(ShareCommand),
     /// Looks up a peer's current record.
@@ -286,6 +290,8 @@ pub enum Answer {
         /// Whether this command changed anything.
         changed: bool,
     },
+    /// The statement that the command would sign. It has been neither stored nor sent.
+    WouldSign(Box<SignedStatement>),
     /// The service that the peer has lent, or why it has not.
     Borrowed(Result<Service, ClaimRefusal>),
     /// The record and how it was found.

@@ -297,6 +297,15 @@ pub enum FleetChange {
         /// The member.
         member: NodeId,
     },
+    /// A member has taken another name or other tags.
+    Reassigned {
+        /// The member.
+        member: NodeId,
+        /// Its name now.
+        name: Option<Name>,
+        /// Its tags now.
+        tags: Vec<Name>,
+    },
     /// A removal was cancelled.
     Readmitted {
         /// The identity that may return.
@@ -394,6 +403,7 @@ impl FleetChange {
             Self::Revoked { .. } => "revoked",
             Self::Invited { .. } => "invited",
             Self::Confirmed { .. } => "confirmed",
+            Self::Reassigned { .. } => "reassigned",
             Self::Readmitted { .. } => "readmitted",
             Self::Extended { .. } => "extended",
             Self::Closed { .. } => "closed",
@@ -418,6 +428,7 @@ impl FleetChange {
             | Self::Removed { member }
             | Self::Left { member }
             | Self::Confirmed { member }
+            | Self::Reassigned { member, .. }
             | Self::Readmitted { member } => member.to_string(),
             Self::Revoked { invitation }
             | Self::Invited { invitation }
@@ -451,6 +462,12 @@ impl fmt::Display for FleetChange {
                 write!(f, "invitation {} issued", short_key(invitation))
             }
             Self::Confirmed { member } => write!(f, "{} confirmed", member.fmt_short()),
+            Self::Reassigned { member, name, tags } => {
+                let name = name.as_ref().map_or("none", Name::as_str);
+                write!(f, "{} now has the name {name}", member.fmt_short())?;
+                tags.iter().try_for_each(|tag| write!(f, ", tag:{tag}"))?;
+                f.write_str(if tags.is_empty() { ", and no tags" } else { "" })
+            }
             Self::Readmitted { member } => write!(f, "{} readmitted", member.fmt_short()),
             Self::Extended { invitation } => {
                 write!(f, "invitation {} extended", short_key(invitation))

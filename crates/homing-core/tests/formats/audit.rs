@@ -57,6 +57,7 @@ fn facts() -> Vec<Fact> {
             label: None,
         }),
         Fact::Trust(TrustChange {
+            services: None,
             peer: NodeId([0x22; 32]),
             from: "pending".into(),
             to: "mutual".into(),

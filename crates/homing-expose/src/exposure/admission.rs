@@ -15,6 +15,7 @@ use futures_util::future::poll_immediate;
 use homing_home::descriptors;
 use homing_os::clock;
 use homing_streams::local::Local;
+use homing_streams::streams::Stream;
 use homing_types::{Mono, NodeId};
 use parking_lot::Mutex;
 use tokio::time::{sleep, timeout};
@@ -26,6 +27,26 @@ use super::limits::{
 };
 use super::places::{Place, Places};
 use super::probe::Upstream;
+
+/// Whom a connection is for.
+#[derive(Clone, Copy, Debug)]
+pub(super) struct Applicant {
+    peer: NodeId,
+    /// Whether it waits for a server that is being redeployed.
+    is_patient: bool,
+}
+
+impl Applicant {
+    /// Stands for the caller of a stream. One that has called a tag is better served by a replica.
+    pub(super) fn of(stream: &Stream) -> Self {
+        Self { peer: stream.peer(), is_patient: !stream.is_for_tag() }
+    }
+
+    /// Stands for this agent's own check, which is about the present.
+    pub(super) fn checking(me: NodeId) -> Self {
+        Self { peer: me, is_patient: false }
+    }
+}
 
 /// The queue in front of one target.
 #[derive(Debug)]
@@ -62,8 +83,22 @@ impl Admission {
         self.connections.is_crowded() || self.lacks_descriptors.load(Relaxed)
     }
 
-    /// Connects for `peer` once there is room. The connection counts until its place is dropped.
-    pub(super) async fn connect(&self, peer: NodeId) -> io::Result<(Local, Place)> {
+    /// Connects once there is room. The connection counts until its place is dropped.
+    pub(super) async fn connect(&self, applicant: Applicant) -> io::Result<(Local, Place)> {
+        loop {
+            match self.connect_in_turn(applicant.peer).await {
+                Err(error)
+                    if applicant.is_patient && self.upstream.await_successor(&error).await =>
+                {
+                    // A listener may show itself just before it takes connections.
+                    sleep(BUSY_PAUSE.first).await;
+                }
+                connected => return connected,
+            }
+        }
+    }
+
+    async fn connect_in_turn(&self, peer: NodeId) -> io::Result<(Local, Place)> {
         let overrun = || io::Error::other("too many connections are waiting for the target");
         let place = self.connections.take(peer).await.ok_or_else(overrun)?;
         let mut turn = None;
@@ -143,7 +178,7 @@ mod tests {
     /// Connects many times at once to a server that accepts only once its queue is full.
     async fn burst(address: TargetAddress, accept: impl AsyncFn()) {
         let admission = Admission::new(Upstream::new(address), Places::new(100));
-        let calls = try_join_all((0..50).map(|_| admission.connect(NodeId([1; 32]))));
+        let calls = try_join_all((0..50).map(|_| admission.connect_in_turn(NodeId([1; 32]))));
         let server = async {
             while admission.busy_since.lock().is_none() {
                 sleep(BUSY_PAUSE.first).await;

@@ -1,7 +1,7 @@
 //! Adds, changes and removes lasting services.
 //!
 //! ```text
-//! checks ──► stop the old service ──► set the requirement ──► start the new one ──► save
+//! plan ──► stop the old service ──► set the requirement ──► start the new one ──► save
 //! ```
 //! In this order, a refused request changes nothing, and neither service is reachable under the
 //! other's requirement. If a later step fails, the old service comes back.
@@ -10,50 +10,58 @@ use std::time::Duration;
 
 use homing_api::agent::Done;
 use homing_api::attestation::ServiceRequirement;
-use homing_api::documents::{ExposeRequest, Exposed};
+use homing_api::documents::{ExposeRequest, Exposed, ServiceView};
+use homing_api::exposures::UnexposeRequest;
 use homing_api::{ApiError, Code, HOMING, Schema};
 use homing_control::own_record;
 use homing_os::boxed;
 use homing_types::Service;
 use homing_types::attestation::Requirement;
 
-use super::checks::{not_exposed, taken};
 use super::file::Entry;
 use super::limits::SERVICES_MAX;
+use super::planning::Proposal;
 use super::serve::RunningService;
-use super::{Exposure, Exposures, RequirementChange, named};
+use super::{Exposure, Exposures, Key, RequirementChange, named, view};
 
 impl Exposures {
     /// Starts offering a service to peers and saves it for later starts.
     #[boxed]
     pub async fn expose(&self, request: ExposeRequest) -> Result<Exposed, ApiError> {
         let _changing = self.changing.lock().await;
-        let (wanted, may_replace) = (request.requirement()?, request.replace);
-        let mut entry = self.checked(self.with_earlier_options(request))?;
-        self.usable()?;
+        let apply = request.apply.clone();
+        let Proposal { entry, requirement, staying, replaced, mut plan } =
+            self.propose(request).await?;
         let key = (entry.name.clone(), None);
-        let old = self.table.lock().get(&key).map(|it| (it.entry.clone(), it.running.is_ok()));
-        let is_running = matches!(old, Some((_, true)));
-        if !is_running && self.protocol_of(&entry.name).is_some() {
-            return Err(taken(&entry.name).why("a running program holds that name"));
+        if !plan.goes_ahead(&apply)? {
+            let planned = view(&key, &Exposure::pending(entry), &self.advertised());
+            let (schema, service) = (Schema::new(), ServiceView { error: None, ..planned });
+            let (changed, withheld) = (plan.changed, Vec::new());
+            return Ok(Exposed { schema, changed, replaced, withheld, service, plan: Some(plan) });
         }
-        let Some((old, _)) = old else {
-            self.expect_room()?;
-            return self.put(entry, wanted).await;
-        };
-        entry.succeed(&old);
-        if is_running && entry.is_same(&old) {
-            return self.restate(&old, &entry, wanted).await;
+
+        if let Some(old) = staying {
+            let changed = self.restate(&old, &entry, requirement).await?.changed;
+            plan.note_unforeseen(changed, "replace the requirement that a move has lost");
+        } else {
+            let is_replacement = self.has(&entry.name);
+            self.put(entry, requirement).await?;
+            if is_replacement {
+                own_record::renew(&self.agent).await;
+            }
+            self.await_first_check(&key).await;
         }
-        let replaced = entry.differences(&old);
-        if !may_replace && !entry.only_completes(&old) {
-            return Err(taken(&entry.name)
-                .why(format!("it differs in {}", replaced.join(", ")))
-                .hint("add --replace to change it, or choose another --name"));
+        let exposed = self.exposed(&key, plan.changed);
+        Ok(Exposed { replaced, plan: Some(plan), ..exposed })
+    }
+
+    /// Waits until the health path has been asked, so that the result can say whether it answers.
+    async fn await_first_check(&self, key: &Key) {
+        let running = |it: &Exposure| Some(it.running.as_ref().ok()?.monitor.clone());
+        let monitor = self.table.lock().get(key).and_then(running);
+        if let Some(monitor) = monitor {
+            monitor.first_check().await;
         }
-        let exposed = self.put(entry, wanted).await?;
-        own_record::renew(&self.agent).await;
-        Ok(Exposed { replaced, ..exposed })
     }
 
     /// Changes the protocol and the requirement of a service without restarting it.
@@ -158,12 +166,18 @@ impl Exposures {
 
     /// Withdraws a service with its requirement, or dismisses the report that it is missing.
     #[boxed]
-    pub async fn unexpose(&self, name: &Service) -> Result<Done, ApiError> {
+    pub async fn unexpose(&self, request: &UnexposeRequest) -> Result<Done, ApiError> {
+        let name = &request.name;
         self.usable()?;
         let _changing = self.changing.lock().await;
+        let plan = self.plan_removal(name).await?;
+        if !plan.goes_ahead(&request.apply)? {
+            return Ok(Done::after(plan));
+        }
+
         let keys: Vec<_> = named(&self.table.lock(), name).map(|(key, _)| key.clone()).collect();
-        if keys.is_empty() && !self.missing.dismiss(name) {
-            return Err(not_exposed(name));
+        if keys.is_empty() {
+            self.missing.settle(name);
         }
         if keys.iter().any(|(_, hold)| hold.is_none()) {
             self.save(None, Some(name)).await?;
@@ -173,7 +187,7 @@ impl Exposures {
         }
         self.require(name, None).await?;
         self.requirements.confirm(name.clone()).await?;
-        Ok(Done { schema: Schema::new(), changed: true })
+        Ok(Done::after(plan))
     }
 
     pub(super) fn expect_room(&self) -> Result<(), ApiError> {

@@ -9,7 +9,7 @@ use homing_types::Service;
 use hyper::http::uri::PathAndQuery;
 
 use super::environment::Environment;
-use super::limits::SERVICES_MAX;
+use super::limits::{PEER_TIMEOUT_S, SERVICES_MAX};
 use super::proxy::Proxy;
 use super::{secret, withheld};
 
@@ -36,7 +36,10 @@ pub(super) fn check_options(request: &ExposeRequest) -> Result<(), ApiError> {
     check_shared_tasks(request)?;
     check_web_option(request, "--scoped-task-lists", request.options.scoped_task_lists)?;
     check_web_option(request, "--card-path", request.options.card_path.is_some())?;
-    request.options.card_path.as_deref().map_or(Ok(()), check_card_path)?;
+    check_path("--card-path", request.options.card_path.as_deref(), "/agents/billing/card.json")?;
+    check_web_option(request, "--health-path", request.options.health_path.is_some())?;
+    check_path("--health-path", request.options.health_path.as_deref(), "/healthz")?;
+    check_peer_timeout(request.options.peer_timeout_s)?;
     check_protocol(request)?;
     check_keep_host(request)?;
     Environment::new(&request.target, &request.options).check()?;
@@ -137,12 +140,21 @@ fn check_web_option(request: &ExposeRequest, flag: &str, is_set: bool) -> Result
         .hint(format!("omit {flag}")))
 }
 
-fn check_card_path(path: &str) -> Result<(), ApiError> {
+fn check_path(flag: &str, path: Option<&str>, example: &str) -> Result<(), ApiError> {
+    let Some(path) = path else { return Ok(()) };
     if path.starts_with('/') && path.parse::<PathAndQuery>().is_ok_and(|parsed| parsed == path) {
         return Ok(());
     }
-    Err(ApiError::new(Code::Usage, "--card-path needs a path, which may have a query")
-        .hint("for example: --card-path /agents/billing/card.json"))
+    Err(ApiError::new(Code::Usage, format!("{flag} needs a path, which may have a query"))
+        .hint(format!("for example: {flag} {example}")))
+}
+
+fn check_peer_timeout(seconds: Option<u32>) -> Result<(), ApiError> {
+    if seconds.is_none_or(|seconds| PEER_TIMEOUT_S.contains(&seconds)) {
+        return Ok(());
+    }
+    Err(ApiError::new(Code::Usage, "--peer-timeout must be between 2s and 2m")
+        .hint("for example: --peer-timeout 10s"))
 }
 
 /// Refuses an option for a service whose MCP messages are never read.

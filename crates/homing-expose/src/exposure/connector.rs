@@ -9,7 +9,6 @@ use async_trait::async_trait;
 use homing_gateway::client::Server;
 use homing_http::{Outbound, Scheme, Stream, tls};
 use homing_streams::local::Local;
-use homing_types::NodeId;
 use hyper::Version;
 use hyper::http::uri::Authority;
 use rustls::pki_types::ServerName;
@@ -19,7 +18,7 @@ use tokio::time::timeout;
 use tokio_rustls::TlsConnector;
 
 use super::address::TargetAddress;
-use super::admission::Admission;
+use super::admission::{Admission, Applicant};
 use super::detect::is_http_banner;
 use super::limits::{CONNECT_TIMEOUT, SILENCE};
 use super::places::Place;
@@ -158,8 +157,8 @@ impl Connector {
         Ok(Self { admission, tls: Some((TlsConnector::from(Arc::new(config)), name)), route })
     }
 
-    pub(super) async fn connect(&self, peer: NodeId) -> io::Result<Wire> {
-        let (local, _place) = self.admission.connect(peer).await?;
+    pub(super) async fn connect(&self, applicant: Applicant) -> io::Result<Wire> {
+        let (local, _place) = self.admission.connect(applicant).await?;
         tracing::debug!("connected; waiting for the target's response");
         match (local, &self.tls) {
             (Local::Tcp(tcp), Some((connector, name))) => {
@@ -190,7 +189,7 @@ pub(super) struct WebServer {
 /// A web server as one peer's request reaches it.
 pub(super) struct ServerFor<'a> {
     pub(super) server: &'a WebServer,
-    pub(super) peer: NodeId,
+    pub(super) applicant: Applicant,
 }
 
 #[async_trait]
@@ -206,6 +205,6 @@ impl Server for ServerFor<'_> {
     async fn connect(&self, version: Version) -> io::Result<Box<dyn Stream>> {
         let WebServer { http1, http2, .. } = self.server;
         let connector = if version == Version::HTTP_2 { http2 } else { http1 };
-        Ok(Box::new(connector.connect(self.peer).await?))
+        Ok(Box::new(connector.connect(self.applicant).await?))
     }
 }

@@ -14,6 +14,7 @@ use homing_types::NodeId;
 use parking_lot::Mutex;
 use tokio::sync::watch;
 
+use super::admission::Applicant;
 use super::bridge::Bridge;
 use super::file::Entry;
 use super::headers::Identity;
@@ -42,6 +43,7 @@ impl fmt::Debug for Content {
 pub(super) struct StreamContext {
     pub(super) host: Arc<Host>,
     pub(super) peer: NodeId,
+    pub(super) applicant: Applicant,
     pub(super) ended: ShutdownSignal,
     pub(super) id: u64,
     pub(super) calls: Arc<CallSource>,

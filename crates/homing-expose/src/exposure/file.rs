@@ -18,7 +18,7 @@ use homing_api::{ApiError, Code, Described, HOMING, Schema, Stamp};
 use homing_home::home::Home;
 use homing_types::{Service, ServiceProtocol};
 use serde::{Deserialize, Serialize};
-use serde_json::Value;
+use serde_json::{Map, Value};
 
 use super::limits::{FILE_BYTES_MAX, SERVICES_MAX};
 use super::{protocols, sources};
@@ -70,7 +70,11 @@ impl Entry {
             (Target::Command { .. }, _) => Reads::Mcp,
             _ => Reads::Http,
         };
-        Handling { is_sticky: self.options.sticky, reads }
+        Handling {
+            is_sticky: self.options.sticky,
+            reads,
+            peer_timeout_s: self.options.peer_timeout_s,
+        }
     }
 
     /// Returns whether both entries have the same target, and options that serve it alike.
@@ -112,20 +116,27 @@ impl Entry {
 
     /// Returns the options that are set, by their flags.
     fn flags(&self) -> BTreeMap<String, Value> {
-        let Value::Object(fields) = serde_json::json!(self.options) else { return BTreeMap::new() };
-        let flag = |(field, value): (String, Value)| {
-            let flag = match (field.as_str(), value.as_str()) {
-                ("mode", Some(mode)) => format!("--{mode}"),
-                ("env_files", _) => "--env-file".to_owned(),
-                ("imported_from" | "added_to_import", _) => {
-                    "the file that it was imported from".to_owned()
-                }
-                ("search_path", _) => "PATH".to_owned(),
-                _ => format!("--{}", field.replace('_', "-")),
-            };
-            (value != false && flag != "--auto").then_some((flag, value))
-        };
-        fields.into_iter().filter_map(flag).collect()
+        let with_flag = |(field, value): (String, Value)| (flag_of(&field, &value), value);
+        set_fields(&self.options).into_iter().map(with_flag).collect()
+    }
+}
+
+/// Returns the options that differ from their defaults, by their names in JSON.
+pub(super) fn set_fields(options: &ServiceOptions) -> Map<String, Value> {
+    let Value::Object(mut fields) = serde_json::json!(options) else { return Map::new() };
+    fields.retain(|field, value| *value != false && (field != "mode" || value != "auto"));
+    fields
+}
+
+/// Returns what users call one of those.
+pub(super) fn flag_of(field: &str, value: &Value) -> String {
+    match (field, value.as_str()) {
+        ("mode", Some(mode)) => format!("--{mode}"),
+        ("env_files", _) => "--env-file".to_owned(),
+        ("peer_timeout_s", _) => "--peer-timeout".to_owned(),
+        ("imported_from" | "added_to_import", _) => "the file that it was imported from".to_owned(),
+        ("search_path", _) => "PATH".to_owned(),
+        _ => format!("--{}", field.replace('_', "-")),
     }
 }
 

@@ -59,8 +59,11 @@ impl Exposures {
         request: ExposeRequest,
         HoldOptions { group, drain_ms }: HoldOptions,
     ) -> Result<(Exposed, HeldExposure), ApiError> {
-        if request.replace {
+        if request.replace || !request.drop.is_empty() {
             return Err(ApiError::new(Code::Usage, "a temporary service cannot replace another"));
+        }
+        if request.apply.dry_run {
+            return Err(ApiError::new(Code::Usage, "a temporary service has no dry run"));
         }
         let _changing = self.changing.lock().await;
         let wanted = request.requirement()?;

@@ -1,5 +1,6 @@
 //! Limits of exposed services. Bodies are streamed, so their size is unlimited.
 
+use std::ops::RangeInclusive;
 use std::time::Duration;
 
 use homing_types::backoff::Backoff;
@@ -52,6 +53,10 @@ pub(super) const IDLE_MAX: Duration = Duration::from_secs(24 * 3_600);
 /// The longest that streams may outlast their service, which is as long as a model may think.
 pub(super) const DRAIN_MAX: Duration = Duration::from_secs(600);
 pub(super) const CONNECT_TIMEOUT: Duration = Duration::from_secs(5);
+/// The timeouts that a service can set. A move takes about the first, and a connection ends after the last.
+pub(super) const PEER_TIMEOUT_S: RangeInclusive<u32> = 2..=120;
+/// How long after a server has gone its callers wait for the next. Many clients give up after 10 s.
+pub(super) const REDEPLOY_WAIT: Duration = Duration::from_secs(8);
 /// How often a fleet member asks the kernel whether a local server still listens.
 pub(super) const LOOK_INTERVAL: Duration = Duration::from_secs(5);
 /// The first interval between probes of a server that is down.

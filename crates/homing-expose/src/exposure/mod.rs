@@ -44,8 +44,8 @@ mod method_field;
 mod origin;
 mod overrides;
 mod places;
+mod planning;
 mod ports;
-mod preview;
 mod probe;
 mod problem;
 mod process;
@@ -70,6 +70,7 @@ mod tasks;
 #[cfg(test)]
 mod tests;
 pub mod tools;
+mod unnamed;
 mod withheld;
 
 use std::collections::{BTreeMap, BTreeSet, btree_map};
@@ -425,6 +426,7 @@ impl Exposures {
             replaced: Vec::new(),
             withheld: Vec::new(),
             service,
+            plan: None,
         }
     }
 }

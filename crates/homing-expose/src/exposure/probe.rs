@@ -16,13 +16,15 @@ use std::time::Duration;
 
 use homing_os::{clock, sockets};
 use homing_streams::local::Local;
+use homing_types::Mono;
 use nix::libc::{EADDRNOTAVAIL, EAGAIN, EMFILE, ENFILE};
+use parking_lot::Mutex;
 use tokio::sync::{Notify, watch};
-use tokio::time::sleep;
+use tokio::time::{sleep, timeout};
 
 use super::address::TargetAddress;
 use super::limits::{
-    LOOK_INTERVAL, PROBE_INTERVAL_FIRST, PROBE_INTERVAL_MAX, PROBE_INTERVAL_SHARE,
+    LOOK_INTERVAL, PROBE_INTERVAL_FIRST, PROBE_INTERVAL_MAX, PROBE_INTERVAL_SHARE, REDEPLOY_WAIT,
 };
 
 /// The server behind a service, and whether it is down.
@@ -37,6 +39,16 @@ pub(super) struct Upstream {
     is_down: watch::Sender<bool>,
     /// Whether it takes connections without a listener, as a port that the firewall forwards does.
     is_forwarded: Arc<AtomicBool>,
+    presence: Arc<Mutex<Presence>>,
+}
+
+/// Whether a server has been there.
+#[derive(Clone, Copy, Debug, Default)]
+enum Presence {
+    #[default]
+    NeverSeen,
+    Seen,
+    GoneSince(Mono),
 }
 
 impl Upstream {
@@ -47,6 +59,7 @@ impl Upstream {
             run_number: Arc::new(clock::since_boot().0.into()),
             is_down: watch::Sender::new(false),
             is_forwarded: Arc::default(),
+            presence: Arc::default(),
         }
     }
 
@@ -104,7 +117,31 @@ impl Upstream {
         while state.changed().await.is_ok() && !self.is_down() {}
     }
 
+    /// Waits briefly for the successor of a server that has just gone, and returns whether it came.
+    ///
+    /// Nothing tells a redeployment from an end. Once that time is over, calls fail at once.
+    pub(super) async fn await_successor(&self, error: &io::Error) -> bool {
+        let has_no_listener =
+            matches!(error.kind(), ErrorKind::ConnectionRefused | ErrorKind::NotFound);
+        let is_program = matches!(self.address, TargetAddress::Program(_));
+        let Presence::GoneSince(gone) = *self.presence.lock() else { return false };
+        if !has_no_listener || is_program {
+            return false;
+        }
+
+        let left = gone.after(REDEPLOY_WAIT).since(clock::since_boot());
+        let mut state = self.is_down.subscribe();
+        timeout(left, state.wait_for(|is_down| !is_down)).await.is_ok()
+    }
+
     fn set_down(&self, is_down: bool) {
+        let mut presence = self.presence.lock();
+        *presence = match (*presence, is_down) {
+            (_, false) => Presence::Seen,
+            (Presence::Seen, true) => Presence::GoneSince(clock::since_boot()),
+            (earlier, true) => earlier,
+        };
+
         let has_changed =
             self.is_down.send_if_modified(|old| std::mem::replace(old, is_down) != is_down);
         self.run_number.fetch_add(u64::from(has_changed && is_down), Relaxed);

@@ -4,6 +4,7 @@
 //! share one connection if the target supports it, and fall back to HTTP/1.1 otherwise. Each gRPC
 //! channel has a connection of its own.
 
+mod health;
 mod rewrite;
 
 use std::path::Path;
@@ -33,7 +34,7 @@ use url::Url;
 
 use self::rewrite::Rewritten;
 use super::address::TargetAddress;
-use super::admission::{Admission, connections_max};
+use super::admission::{Admission, Applicant, connections_max};
 use super::announced::{AnnouncedPaths, UpstreamBody};
 use super::connector::{Connector, ProxyRoute, ServerFor, WebServer};
 use super::context::StreamContext;
@@ -241,7 +242,7 @@ impl Proxy {
         let (scanner, form) = form.map(|form| (Box::new(form.scanner), form.refusal)).unzip();
         let request =
             request.map(|body| ForwardedBody::new(body, scanner.zip(is_overridden.clone())));
-        let server = ServerFor { server: &self.server, peer: context.peer };
+        let server = ServerFor { server: &self.server, applicant: context.applicant };
         let client =
             if grpc && http2 { context.grpc.get_or_init(|| Client::new(1)) } else { &self.client };
         let sent = client.send(&server, request.map(SourceBody::new)).await;
@@ -269,7 +270,7 @@ impl Proxy {
         };
         framing::for_http1(&mut request, false);
         let request = request.map(|body| SourceBody::new(ForwardedBody::new(body, None)));
-        let server = ServerFor { server: &self.server, peer: me };
+        let server = ServerFor { server: &self.server, applicant: Applicant::checking(me) };
         let sent = self.client.send(&server, request).await;
         self.translate(sent, rewritten, |response| response.map(Either::Left))
     }
@@ -304,7 +305,7 @@ impl Proxy {
         {
             return Ok(speaks);
         }
-        let speaks = Box::pin(self.probe_http2(context.peer)).await?;
+        let speaks = Box::pin(self.probe_http2(context.applicant)).await?;
         if !speaks {
             debug!(reason = "the target has no HTTP/2", "falling back to HTTP/1.1");
         }
@@ -312,8 +313,8 @@ impl Proxy {
         Ok(speaks)
     }
 
-    async fn probe_http2(&self, peer: NodeId) -> std::io::Result<bool> {
-        let mut wire = self.server.http2.connect(peer).await?;
+    async fn probe_http2(&self, applicant: Applicant) -> std::io::Result<bool> {
+        let mut wire = self.server.http2.connect(applicant).await?;
         if self.scheme == Scheme::HTTPS {
             return Ok(wire.http2);
         }

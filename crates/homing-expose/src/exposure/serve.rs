@@ -19,6 +19,7 @@ use tokio::task::JoinHandle;
 use tokio::time::{sleep, timeout};
 use tracing::debug;
 
+use super::admission::Applicant;
 use super::bridge::Bridge;
 use super::connector::TargetConnection;
 use super::context::{Content, Host, Phase, StreamContext};
@@ -203,6 +204,7 @@ pub(super) async fn serve(host: Arc<Host>, stream: Stream, places: Places) {
     stream.allow_lanes();
     let context = Arc::new(StreamContext {
         peer,
+        applicant: Applicant::of(&stream),
         ended: stream.severed().boxed().shared(),
         id,
         calls: stream.calls(),
@@ -365,7 +367,7 @@ async fn reach(
     let Content::Proxy(proxy) = &context.host.content else { return Err(Unreached::Down) };
     let connected = tokio::select! {
         biased;
-        connected = proxy.admission.connect(context.peer) => connected,
+        connected = proxy.admission.connect(context.applicant) => connected,
         () = gone => return Err(Unreached::Abandoned),
     };
     let (local, place) = connected.map_err(|error| {

@@ -11,7 +11,7 @@ use homing_api::documents::{ExposeRequest, ServiceSource};
 use homing_api::{ApiError, Code, Stamp};
 use homing_core::Command;
 use homing_core::io::FleetCommand;
-use homing_home::config::declaration::{Declaration, reason};
+use homing_home::config::declaration::{Declaration, EXPOSE, reason};
 use homing_home::config::{Layers, OfferSettings, SavedFlags};
 use homing_home::home::Home;
 use homing_os::clock;
@@ -52,7 +52,7 @@ impl StartServices {
             let services = std::mem::take(&mut declared);
             staged = StagedServices { clears: false, services }.followed_by(staged);
         }
-        let source = layers.source_of_services();
+        let source = layers.source_of(EXPOSE);
         Self { declared, source, staged, has_saved_flags, faults, slots: Slots::new(offers) }
     }
 

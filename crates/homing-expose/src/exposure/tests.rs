@@ -69,6 +69,7 @@ async fn an_exposed_service_is_saved_before_it_is_announced() {
     let mut request = ExposeRequest::new(target, Some(name.clone()));
     request.options.mode = Mode::Http;
     let driver = async {
+        assert!(matches!(requests.recv().await, Some(Request::Query(_))), "the plan's callers");
         let Some(Request::Command(Command::SetServices(services), reply)) = requests.recv().await
         else {
             panic!("expected the list of services")

@@ -2,7 +2,7 @@
 
 use data_encoding::HEXLOWER;
 use homing_api::fleets::FleetChange;
-use homing_api::{ApiError, Code, HOMING};
+use homing_api::{ApiError, Apply, Code, HOMING, Plan};
 use homing_home::identity_file;
 use homing_os::{boxed, clock};
 use homing_types::fleet::limits::NEVER;
@@ -17,8 +17,9 @@ use super::code::{JoinCode, audience};
 use super::jwt::KeySet;
 use super::{claims, keys};
 use crate::admin::Admin;
-use crate::invitations::{name_pattern, tags};
+use crate::invitations::{describe_tags, name_pattern, tags};
 use crate::relays::for_token;
+use crate::view;
 
 /// The rule that [`Admin::trust_issuer`] signs.
 #[derive(Clone, Debug, Default)]
@@ -39,6 +40,8 @@ pub struct TrustIssuer {
     pub keys_url: Option<String>,
     /// Further certificate authorities, as PEM.
     pub authorities: Option<String>,
+    /// Whether and how it is carried out.
+    pub apply: Apply,
 }
 
 /// An issuer rule.
@@ -70,13 +73,11 @@ pub struct IssuerRule {
     pub join: String,
 }
 
-/// The result of [`Admin::trust_issuer`].
+/// What [`Admin::trust_issuer`] returns beside its change.
 #[derive(Debug)]
 pub struct Trusted {
-    /// The rule.
-    pub rule: IssuerRule,
-    /// Whether it is new or changed, and has been published.
-    pub change: FleetChange,
+    /// The rule, unless a dry run has found it to be new.
+    pub rule: Option<IssuerRule>,
     /// Why this machine cannot fetch the issuer's keys, if it cannot.
     pub unreachable: Option<String>,
     /// The fleet's ID, if a relay looks after it.
@@ -91,7 +92,7 @@ impl Admin<'_> {
         &self,
         fleet: Option<&str>,
         request: &TrustIssuer,
-    ) -> Result<Trusted, ApiError> {
+    ) -> Result<(FleetChange, Trusted), ApiError> {
         // The secret is dropped here, so nobody can ever join with it.
         let mut invitation = Invitation::new(identity_file::generate().public(), NEVER);
         invitation.lasting = Some(true);
@@ -99,6 +100,7 @@ impl Admin<'_> {
         invitation.names = request.name.as_deref().map(name_pattern).transpose()?;
         invitation.ephemeral = request.ephemeral.then_some(true);
         let mut issuer = issuer(invitation.key, request)?;
+        let _turn = self.take_turn().await?;
         let mut ledger = self.ledger(fleet).await?;
         self.hear(&mut ledger).await?;
         let unlisted = self.additions(&ledger, &[]).await?;
@@ -110,33 +112,48 @@ impl Admin<'_> {
             .why("workloads reach the fleet's signers through a relay")
             .hint(format!("{HOMING} fleet relay add URL")));
         }
-        let changed = self.keyring.edit(&mut ledger, |signer| {
-            if !unlisted.is_empty() {
-                signer.sign(|ledger| ledger.relay_change(&unlisted, &[]))?;
-            }
-            signer.make_room();
-            let known = same_rule(signer.ledger, &signer.key.public(), &invitation, &issuer);
-            let Some(known) = known else {
-                let signed = signer.ledger.trust_issuer(
-                    clock::wall(),
-                    signer.key,
-                    invitation,
-                    issuer.clone(),
-                );
-                return signed.map(|()| true);
-            };
+
+        let own = self.keyring.key(ledger.name())?.public();
+        let known = same_rule(&ledger, &own, &invitation, &issuer);
+        let mut plan = Plan::on(&ledger.issuers().map(|it| it.invitation).collect::<Vec<_>>());
+        let url = issuer.url.clone();
+        if let Some(known) = &known {
             issuer.invitation = known.invitation;
-            if known == issuer {
-                return Ok(false);
+            if *known != issuer {
+                plan.change(format!("change where the keys of {url} come from"));
             }
-            signer.sign(|_| Body::Issuer(issuer.clone())).map(|()| true)
-        })?;
-        Ok(Trusted {
-            rule: describe(&ledger, &issuer).expect("the ledger has the rule's invitation"),
-            change: FleetChange { changed, ..self.publish(&ledger).await? },
+        } else {
+            let tags = describe_tags(&invitation.tags);
+            plan.change(format!("trust issuer {url}"));
+            plan.gains.push(format!("its workloads with these claims: joining with {tags}"));
+            self.add_lost_names(&mut plan, &ledger, &invitation).await?;
+        }
+        for relay in &unlisted {
+            plan.change(format!("list relay {} for all members", relay.authority()));
+        }
+
+        let mut change = view::change(&ledger);
+        if plan.goes_ahead(&request.apply)? {
+            self.keyring.edit(&mut ledger, |signer| {
+                if !unlisted.is_empty() {
+                    signer.sign(|ledger| ledger.relay_change(&unlisted, &[]))?;
+                }
+                signer.make_room();
+                let (now, rule) = (clock::wall(), issuer.clone());
+                match known {
+                    None => signer.ledger.trust_issuer(now, signer.key, invitation, rule),
+                    Some(known) if known == rule => Ok(()),
+                    Some(_) => signer.sign(|_| Body::Issuer(rule)),
+                }
+            })?;
+            change = self.publish(&ledger).await?;
+        }
+        let trusted = Trusted {
+            rule: describe(&ledger, &issuer),
             ward: ledger.trusted_relays().next().map(|_| ledger.id()),
             unreachable: keys::fetch(&issuer).await.err(),
-        })
+        };
+        Ok((self.applied(plan, change), trusted))
     }
 
     /// Lists a fleet's issuer rules.

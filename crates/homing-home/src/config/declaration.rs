@@ -28,6 +28,8 @@ use crate::flags::{ServiceArgs, absolute};
 
 /// The key under which the settings declare services.
 pub const EXPOSE: &str = "expose";
+/// The key under which the settings declare forwards.
+pub const FORWARD: &str = "forward";
 /// The key under which the settings declare the agent card.
 pub const CARD: &str = "card";
 

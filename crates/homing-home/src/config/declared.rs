@@ -1,10 +1,10 @@
-//! The settings `expose` and `card`, which declare what the agent offers from its start.
+//! The settings `expose`, `forward` and `card`, which declare what the agent runs from its start.
 
 use std::path::{Path, PathBuf};
 
-use homing_api::documents::ServiceSource;
+use homing_api::documents::{ForwardRule, ServiceSource};
 
-use super::declaration::{CARD, Declaration, EXPOSE};
+use super::declaration::{CARD, Declaration, EXPOSE, FORWARD};
 use super::error::ConfigError;
 use super::layers::Layers;
 use super::value::Origin;
@@ -14,6 +14,10 @@ use super::value::Origin;
 pub struct OfferSettings {
     /// The declared services.
     pub services: Vec<Declaration>,
+    /// The declared forwards.
+    pub forwards: Vec<ForwardRule>,
+    /// Where those come from.
+    pub source_of_forwards: ServiceSource,
     /// The file of the declared card.
     pub card: Option<PathBuf>,
     /// How many processes exposed commands may run at once.
@@ -28,6 +32,8 @@ impl OfferSettings {
         let limit = |name| layers.number(name, 1, 4_096).map(|limit| limit as usize);
         Ok(Self {
             services: layers.declared_services()?,
+            forwards: layers.declared_forwards()?,
+            source_of_forwards: layers.source_of(FORWARD),
             card: layers.optional(CARD)?,
             processes_max: limit("processes.max")?,
             processes_max_per_peer: limit("processes.max_per_peer")?,
@@ -48,9 +54,20 @@ impl Layers {
         Ok(all)
     }
 
-    /// Returns where the setting `expose` comes from.
-    pub fn source_of_services(&self) -> ServiceSource {
-        match self.values.get(EXPOSE) {
+    /// Parses the forwards that the settings declare.
+    pub fn declared_forwards(&self) -> Result<Vec<ForwardRule>, ConfigError> {
+        let all: Vec<ForwardRule> = self.list(FORWARD, str::parse)?;
+        for (at, ForwardRule { local, .. }) in all.iter().enumerate() {
+            if all[..at].iter().any(|earlier| earlier.local == *local) {
+                return Err(self.refuse(FORWARD, format!("{local} is declared twice")));
+            }
+        }
+        Ok(all)
+    }
+
+    /// Returns where a setting comes from.
+    pub fn source_of(&self, key: &str) -> ServiceSource {
+        match self.values.get(key) {
             Some((_, Origin::Environment(_))) => ServiceSource::Env,
             Some((_, Origin::Flag)) => ServiceSource::Flag,
             _ => ServiceSource::File,

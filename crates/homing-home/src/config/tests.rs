@@ -219,7 +219,7 @@ fn every_key_has_a_default_of_its_kind_and_a_variable() {
 /// Returns whether two values of `key` give different settings on top of `base`.
 fn has_effect(key: &Key, base: &Layers) -> bool {
     let samples = format!(
-        "|{}|127.0.0.1:9|true|false|2|16|1400|4000|2000000|2m|5m|a|b|a=1|tag:a|debug|cubic|allow|\
+        "|{}|127.0.0.1:9|true|false|2|16|1400|4000|2000000|2m|5m|a|b|a=1|1=a/b|tag:a|debug|cubic|allow|\
          ::1|never|all|cluster|update|evm|https://a.example|postgres://db|0x{}|{}|{}",
         key.default,
         "1".repeat(40),

@@ -8,6 +8,7 @@ use homing_api::exposures::{Mode, Target};
 use homing_api::shown::HIDDEN;
 use homing_api::{ApiError, Code};
 use homing_os::{env_file, text_file};
+use homing_types::time::parse_duration;
 use homing_types::{Service, ServiceProtocol};
 
 use super::RequireArgs;
@@ -60,6 +61,12 @@ pub struct ServiceArgs {
     /// Answer /.well-known/agent-card.json with the A2A card at this path of the server
     #[arg(long, value_name = "PATH")]
     card_path: Option<String>,
+    /// Count the service as down unless GET succeeds at this path of the server
+    #[arg(long, value_name = "PATH")]
+    health_path: Option<String>,
+    /// Close a connection once the other host has been silent for this long, 2s to 2m [default: 2m]
+    #[arg(long, value_name = "DURATION", value_parser = seconds)]
+    peer_timeout: Option<u32>,
     /// Let `homing find --protocol` find the service: mcp or a2a
     #[arg(long, value_name = "PROTOCOL")]
     protocol: Option<ServiceProtocol>,
@@ -93,6 +100,8 @@ impl ServiceArgs {
             shared_tasks: self.shared_tasks,
             scoped_task_lists: self.scoped_task_lists,
             card_path: self.card_path.clone(),
+            health_path: self.health_path.clone(),
+            peer_timeout_s: self.peer_timeout,
             header_file: self.header_file.as_deref().map(|file| absolute(base, file)),
             env: self.env.iter().map(|it| variable(it)).collect::<Result<_, _>>()?,
             env_files: self
@@ -123,6 +132,11 @@ impl ServiceArgs {
             _ => Mode::Auto,
         }
     }
+}
+
+fn seconds(text: &str) -> Result<u32, String> {
+    let duration = parse_duration(text).map_err(|error| error.to_string())?;
+    Ok(duration.as_secs().try_into().unwrap_or(u32::MAX))
 }
 
 /// Reads `NAME=VALUE`, or takes the value of `NAME` from this process.

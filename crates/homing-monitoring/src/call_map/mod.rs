@@ -97,7 +97,9 @@ impl OwnSummary {
         let mut rows = self.rows(window);
         let View::Fleets(fleets) = view else { return Some(rows) };
         let within = handle.query(move |agent| {
-            rows.retain(|row| !is_outside(agent, now, row.peer, &fleets));
+            rows.retain(|row| {
+                !is_outside(agent, now, row.peer, &fleets) || is_borrowers(agent, now, reader, row)
+            });
             [shares(agent, now, reader), rows].concat()
         });
         within.await.ok()
@@ -133,19 +135,29 @@ fn view_of(agent: &Agent, now: Now, reader: NodeId, proof: &str, is_free: bool) 
     (!shared.is_empty()).then_some(View::Fleets(shared))
 }
 
-/// Lists what this agent lends. A member of several fleets names only what `reader` may use itself,
-/// because the rest may belong to another owner.
+/// Returns whether `reader` learns to whom a service is lent. A member of several fleets tells only
+/// of what `reader` may use itself, because the rest may belong to another owner.
+fn is_loan_shown(agent: &Agent, now: Now, reader: NodeId, service: &Service) -> bool {
+    fleets_of(agent, now, agent.node_id()).len() == 1
+        || agent.access(now, reader).incoming(service).is_permitted()
+}
+
+/// Returns whether a row has the calls of a borrower that `reader` is told of.
+fn is_borrowers(agent: &Agent, now: Now, reader: NodeId, row: &Row) -> bool {
+    row.direction == Direction::In
+        && agent.access(now, row.peer).lent().is_some()
+        && is_loan_shown(agent, now, reader, &row.service)
+}
+
+/// Lists what this agent lends.
 fn shares(agent: &Agent, now: Now, reader: NodeId) -> Vec<Row> {
-    let is_shown = |service: &Service| {
-        fleets_of(agent, now, agent.node_id()).len() == 1
-            || agent.access(now, reader).incoming(service).is_permitted()
-    };
     let mut rows = Vec::new();
     for peer in agent.peers(now).iter().map(|it| it.node_id) {
         let access = agent.access(now, peer);
         let Some(grant) = access.lent() else { continue };
         for service in grant.services.iter().flatten() {
-            if access.incoming(service).is_permitted() && is_shown(service) {
+            if access.incoming(service).is_permitted() && is_loan_shown(agent, now, reader, service)
+            {
                 rows.push(Row {
                     peer,
                     direction: Direction::In,

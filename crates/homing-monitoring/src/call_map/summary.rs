@@ -124,7 +124,7 @@ impl Counts {
 /// Returns the peer and the service of a call that counts.
 fn subject(call: &Call) -> Option<(NodeId, Service)> {
     // Agents use these two among themselves, also to fetch summaries.
-    if [Service::CARD, Service::ATTEST].contains(&call.service.as_str()) {
+    if [Service::CARD, Service::ATTEST].contains(&call.service.as_str()) || call.is_upkeep() {
         return None;
     }
     call.peer.zip(call.service.parse().ok())

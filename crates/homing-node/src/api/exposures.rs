@@ -4,7 +4,7 @@ use axum::extract::State;
 use axum::response::Response;
 use futures_util::{StreamExt, stream};
 use homing_api::agent::Done;
-use homing_api::documents::Exposed;
+use homing_api::documents::{ExposeRequest, Exposed};
 use homing_api::exposures::UnexposeRequest;
 use homing_control::own_record;
 use homing_expose::exposure::HoldOptions;
@@ -14,9 +14,11 @@ use super::sse::{event, respond_after};
 use super::state::{AppState, Body, Parameters};
 
 pub(super) async fn expose(State(s): AppState, bytes: Body) -> Answer<Exposed> {
-    let mut exposed = s.node.expose(body(bytes)?).await?;
+    let request: ExposeRequest = body(bytes)?;
+    let is_dry_run = request.apply.dry_run;
+    let mut exposed = s.node.expose(request).await?;
     exposed.withheld = s.node.shared.exposures.withheld(&exposed.service).await;
-    if exposed.service.listed {
+    if exposed.service.listed && !is_dry_run {
         let name = exposed.service.name.clone();
         own_record::wait_until(&s.node.shared.agent, move |record| record.services.contains(&name))
             .await;
@@ -26,7 +28,10 @@ pub(super) async fn expose(State(s): AppState, bytes: Body) -> Answer<Exposed> {
 
 pub(super) async fn unexpose(State(s): AppState, bytes: Body) -> Answer<Done> {
     let request: UnexposeRequest = body(bytes)?;
-    let done = s.node.unexpose(&request.name).await?;
+    let done = s.node.unexpose(&request).await?;
+    if request.apply.dry_run {
+        return json(Ok(done));
+    }
     own_record::wait_until(&s.node.shared.agent, move |record| {
         !record.services.contains(&request.name)
     })

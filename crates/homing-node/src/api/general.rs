@@ -3,7 +3,6 @@
 use axum::extract::{Path, State};
 use axum::http::{HeaderMap, header};
 use axum::response::{IntoResponse, Response};
-use homing_api::Schema;
 use homing_api::agent::Done;
 use homing_api::documents::{AuditProof, Found};
 use homing_api::drain::DrainRequest;
@@ -61,5 +60,5 @@ pub(super) async fn metrics(State(s): AppState) -> Result<Response, ErrorRespons
 /// Responds once the agent has drained and stopped; the process then exits.
 pub(super) async fn stop(State(s): AppState) -> Answer<Done> {
     s.node.drain(DrainRequest::and_stop(None)).await?;
-    json(Ok(Done { schema: Schema::new(), changed: true }))
+    json(Ok(Done::new(true)))
 }

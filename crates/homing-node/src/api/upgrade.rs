@@ -175,7 +175,7 @@ pub(super) async fn abort_stream(
     let changed = state.node.shared.streams.abort(id, cause);
     state.waiting.lock().remove(&id);
     query.map_err(|error| error.hint("correct the cause; the stream was aborted without one"))?;
-    Ok(Json(Done { schema: Schema::new(), changed }))
+    Ok(Json(Done::new(changed)))
 }
 
 /// Handles `GET /v1/streams/{id}`.

@@ -62,7 +62,7 @@ impl Node {
         let file = &self.shared.attester.file;
         let is_new = file.update(|state| state.require(service.clone(), require)).await?;
         let was_lost = file.confirm(service).await?;
-        Ok(Done { schema: Schema::new(), changed: is_new || was_lost })
+        Ok(Done::new(is_new || was_lost))
     }
 
     /// Fetches a trusted peer's evidence and judges it. A rejection is a verdict, not an error.

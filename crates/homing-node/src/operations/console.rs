@@ -2,7 +2,7 @@
 
 use homing_api::agent::Done;
 use homing_api::console::{ConsoleLink, OpenConsole};
-use homing_api::{ApiError, Code, Schema};
+use homing_api::{ApiError, Code};
 use homing_console::Console;
 
 use crate::node::Node;
@@ -21,7 +21,7 @@ impl Node {
     /// # Errors
     /// `usage` without the local API.
     pub async fn stop_console(&self) -> Result<Done, ApiError> {
-        Ok(Done { schema: Schema::new(), changed: self.console()?.sign_out().await })
+        Ok(Done::new(self.console()?.sign_out().await))
     }
 
     fn console(&self) -> Result<&Console, ApiError> {

@@ -66,7 +66,7 @@ impl Node {
     /// `already_exists` while it is being downloaded.
     pub async fn remove_content(&self, request: RemoveContentRequest) -> Result<Done, ApiError> {
         let changed = self.shared.content.drop_content(request.cid).await?;
-        Ok(Done { schema: Schema::new(), changed })
+        Ok(Done::new(changed))
     }
 
     pub(crate) async fn identify_path(

@@ -51,11 +51,15 @@ impl Node {
         if let Some(cut) = self.shared.drain.cut() {
             status.cut = cut.total() as u64;
             status.work.clone_from(&cut.named);
+            status.idle = cut.idle as u64;
+            status.idle_connections.clone_from(&cut.named_idle);
         } else {
             let unfinished = self.shared.drain.unfinished();
             status.running = unfinished.running as u64;
             status.unattended = unfinished.unattended as u64;
             status.work = unfinished.named;
+            status.idle = unfinished.idle as u64;
+            status.idle_connections = unfinished.named_idle;
         }
         if let Some(undelivered) = self.shared.drain.undelivered() {
             status.undelivered = undelivered.messages;

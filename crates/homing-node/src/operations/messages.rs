@@ -198,7 +198,7 @@ impl Node {
     pub async fn cancel_message(&self, id: MessageId) -> Result<Done, ApiError> {
         let command = Command::Messages(MessageCommand::Cancel(id));
         match self.command("the message", command).await? {
-            Answer::Done { changed: true } => Ok(Done { schema: Schema::new(), changed: true }),
+            Answer::Done { changed: true } => Ok(Done::new(true)),
             _ => Err(ApiError::new(Code::NotFound, format!("message {id} is not in the outbox"))
                 .hint(format!("list undelivered messages: {HOMING} outbox"))),
         }

@@ -19,6 +19,7 @@ mod first_contact;
 mod fleet_metrics;
 mod fleets;
 mod gossip;
+mod joining;
 mod keys;
 mod lab;
 mod lookup;
@@ -34,6 +35,7 @@ mod shares;
 mod standing;
 mod tools;
 mod trust;
+mod trust_plan;
 mod versions;
 
 use homing_api::documents::PeerStatus;

@@ -2,16 +2,17 @@
 
 use std::collections::BTreeSet;
 
+use homing_api::calls::Direction;
 use homing_api::documents::{FleetOffer, JoinedFleet, OfferRequest, Opening, parse_offer};
-use homing_api::fleets::Fleet;
-use homing_api::{ApiError, Schema};
+use homing_api::{ApiError, Plan, Schema};
 use homing_control::events::summary_of;
 use homing_core::io::{FleetCommand, FleetView};
 use homing_core::view::PeerView;
 use homing_core::{Agent, Command};
 use homing_types::fleet::FleetId;
-use homing_types::{Now, Scope, Service};
+use homing_types::{NodeId, Now, Scope, Service};
 
+use super::trust_plan::beyond;
 use crate::node::Node;
 
 /// As a service, this stands for those that no grant or rule names.
@@ -100,12 +101,57 @@ impl Node {
     /// Limits what this agent offers to a fleet if the request names services, and says what is open.
     pub(crate) async fn fleet_offer(&self, request: &OfferRequest) -> Result<FleetOffer, ApiError> {
         let id = self.fleet(request.fleet.as_deref()).await?.ledger.id();
-        let changed = self.limit_offer(id, request.services.as_deref()).await?;
+        let plan = self.plan_offer(id, request.services.as_deref()).await?;
+        if plan.goes_ahead(&request.apply)? {
+            self.limit_offer(id, request.services.as_deref()).await?;
+        }
+
         let (view, own) = (self.fleet(Some(&id.to_string())).await?, self.own_services());
         let fleet = view.ledger.name().clone();
         let now = self.now();
         let opens = self.query(move |agent| own.open_to_fleet(agent, now, &view)).await?;
-        Ok(FleetOffer { schema: Schema::new(), fleet, changed, opens })
+        Ok(FleetOffer {
+            schema: Schema::new(),
+            fleet,
+            changed: plan.changed,
+            opens,
+            plan: Some(plan),
+        })
+    }
+
+    /// Works out what an offer would change, if there is one.
+    pub(super) async fn plan_offer(
+        &self,
+        fleet: FleetId,
+        services: Option<&[Service]>,
+    ) -> Result<Plan, ApiError> {
+        let before = self.query(move |agent| agent.fleet_state().offer(fleet)).await?;
+        let mut plan = Plan::on(&beyond(Some(&before), None));
+        let after = services.map(parse_offer).transpose()?;
+        let Some(after) = after.filter(|after| *after != before) else { return Ok(plan) };
+
+        let offered = beyond(Some(&after), None).unwrap_or_else(|| "nothing".to_owned());
+        plan.change(format!("offer {offered} to the fleet"));
+        let access = |services| format!("members, as far as the policy allows: {services}");
+        plan.gains.extend(beyond(Some(&after), Some(&before)).map(access));
+        plan.losses.extend(beyond(Some(&before), Some(&after)).map(access));
+        let members = self.callers_in(fleet).await?;
+        plan.cuts = self.shared.streams.describe_open(|peer, service, way| {
+            way == Direction::In && members.contains(&peer) && !after.admits(service)
+        });
+        Ok(plan)
+    }
+
+    /// Lists the known peers that are members of a fleet.
+    pub(super) async fn callers_in(&self, fleet: FleetId) -> Result<BTreeSet<NodeId>, ApiError> {
+        let now = self.now();
+        self.query(move |agent| {
+            let is_member = |peer: &NodeId| {
+                agent.memberships(now, *peer).iter().any(|it| it.membership.fleet() == fleet)
+            };
+            agent.peers(now).iter().map(|view| view.node_id).filter(is_member).collect()
+        })
+        .await
     }
 
     /// Applies an offer if there is one, and returns whether that has changed anything.
@@ -119,8 +165,8 @@ impl Node {
         Ok(self.done("the fleet", command).await?.changed)
     }
 
-    pub(super) async fn with_openings(&self, fleet: Fleet) -> Result<JoinedFleet, ApiError> {
-        let request = OfferRequest { fleet: Some(fleet.id.clone()), services: None };
-        Ok(JoinedFleet { opens: self.fleet_offer(&request).await?.opens, fleet })
+    pub(super) async fn with_openings(&self, joined: JoinedFleet) -> Result<JoinedFleet, ApiError> {
+        let request = OfferRequest { fleet: Some(joined.fleet.id.clone()), ..Default::default() };
+        Ok(JoinedFleet { opens: self.fleet_offer(&request).await?.opens, ..joined })
     }
 }

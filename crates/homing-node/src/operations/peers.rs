@@ -256,7 +256,7 @@ impl Node {
 
     pub(super) async fn done(&self, what: &str, command: Command) -> Result<Done, ApiError> {
         expect_answer!(Answer::Done { changed } = self.command(what, command).await?);
-        Ok(Done { schema: Schema::new(), changed })
+        Ok(Done::new(changed))
     }
 
     pub(super) fn myself(&self) -> homing_api::peers::PeerSummary {

@@ -80,7 +80,7 @@ impl Node {
             self.shared.content.stop_keeping(&key).await?;
         }
         let changed = !matches!(answer, Answer::Done { changed: false });
-        Ok(Done { schema: Schema::new(), changed })
+        Ok(Done::new(changed))
     }
 
     /// Finds a kept reference as the list shows it, since its owner may have left the fleet.
@@ -152,7 +152,7 @@ impl Node {
             self.command("the reference", Command::Reference(command)).await?;
         }
         self.shared.content.wake();
-        Ok(Done { schema: Schema::new(), changed })
+        Ok(Done::new(changed))
     }
 
     pub(super) async fn reference_command(
@@ -195,7 +195,7 @@ impl Node {
     }
 
     /// Works like [`Self::references`] without asking the network.
-    pub(super) async fn known_references(&self) -> Result<ReferenceList, ApiError> {
+    pub(crate) async fn known_references(&self) -> Result<ReferenceList, ApiError> {
         let now = self.now();
         let mut references = Vec::new();
         for view in self.query(move |agent| agent.references(now)).await? {

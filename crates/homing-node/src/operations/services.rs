@@ -5,11 +5,13 @@ use std::slice::from_mut;
 use homing_api::agent::Done;
 use homing_api::cards::{PublishCardRequest, PublishedCard};
 use homing_api::documents::{ExposeRequest, Exposed, ServiceView, Services};
-use homing_api::{ApiError, Code};
+use homing_api::exposures::UnexposeRequest;
+use homing_api::{ApiError, Code, HOMING};
 use homing_control::agent::uninterrupted;
 use homing_expose::exposure::{HeldExposure, HoldOptions};
 use homing_types::Service;
 
+use super::shares::borrower;
 use crate::node::Node;
 
 impl Node {
@@ -18,6 +20,13 @@ impl Node {
         let exposures = self.shared.exposures.clone();
         let mut exposed = uninterrupted(async move { exposures.expose(request).await }).await??;
         self.add_access(from_mut(&mut exposed.service)).await;
+        let ServiceView { name, shares, .. } = &exposed.service;
+        if let Some(plan) = exposed.plan.as_mut().filter(|it| it.changed && !shares.is_empty()) {
+            let borrowers = shares.iter().map(borrower).collect::<Vec<_>>().join(", ");
+            plan.notes.push(format!(
+                "{name} is lent to {borrowers}; to end that: {HOMING} share end {name}"
+            ));
+        }
         Ok(exposed)
     }
 
@@ -50,12 +59,20 @@ impl Node {
     ///
     /// # Errors
     /// `not_found`; or `disk_full` or `permission_denied`, in which case the service remains.
-    pub async fn unexpose(&self, name: &Service) -> Result<Done, ApiError> {
-        let exposures = self.shared.exposures.clone();
-        let (node, service) = (self.clone(), name.clone());
+    pub async fn unexpose(&self, request: &UnexposeRequest) -> Result<Done, ApiError> {
+        let (node, request) = (self.clone(), request.clone());
         uninterrupted(async move {
-            let done = exposures.unexpose(&service).await?;
-            match node.withdraw_shares(&service).await {
+            let mut shares = node.list_shares().await.map_or_default(|it| it.lent);
+            shares.retain(|it| it.service == request.name && it.state != "expired");
+            let mut done = node.shared.exposures.unexpose(&request).await?;
+            if let Some(plan) = &mut done.plan {
+                plan.cuts.extend(shares.iter().map(|it| format!("the share for {}", borrower(it))));
+            }
+            if request.apply.dry_run {
+                return Ok(done);
+            }
+
+            match node.withdraw_shares(&request.name).await {
                 // The successor has the shares, and its own services.
                 Err(error) if error.code != Code::IdentityInUse => Err(error),
                 _ => Ok(done),

@@ -3,10 +3,11 @@
 use std::time::Duration;
 
 use homing_api::attestation::parse_requirement;
+use homing_api::calls::Direction;
 use homing_api::documents::{EndShare, ExtendShare, NewShare, Share, ShareRequest, Shares};
 use homing_api::peers::PeerSummary;
 use homing_api::trust::ServiceLimits;
-use homing_api::{ApiError, Code, HOMING, Schema, Stamp};
+use homing_api::{ApiError, Code, HOMING, Plan, Schema, Stamp};
 use homing_control::events::summary_of;
 use homing_core::io::{PeerRef, ShareCommand, ShareOffer, ShareRef};
 use homing_core::view::PeerView;
@@ -27,7 +28,7 @@ type Lent = (ShareRef, Share);
 
 impl Node {
     pub(crate) async fn create_share(&self, request: ShareRequest) -> Result<NewShare, ApiError> {
-        let ShareRequest { service, lifetime_s, limits, require } = request;
+        let ShareRequest { service, lifetime_s, limits, require, apply } = request;
         self.check_exposed(&service)?;
         self.check_may_offer(&service).await?;
         let mut limits = ServiceLimits::by_service(&limits.unwrap_or_default());
@@ -51,10 +52,24 @@ impl Node {
             expires: lifetime.map(|lifetime| self.end_after(lifetime)).transpose()?,
             borrower: None,
         };
+
         let share = of_offer(&offer);
+        let mut plan = Plan::on(&());
+        plan.change(format!("make a line that lends {}", share.service));
+        plan.gains.push(format!("the first agent to run it: {}, {}", share.service, until(&share)));
+        if !plan.goes_ahead(&apply)? {
+            let share = Share { id: None, ..share };
+            return Ok(NewShare {
+                schema: Schema::new(),
+                line: String::new(),
+                share,
+                plan: Some(plan),
+            });
+        }
+
         self.command("the share", Command::Share(ShareCommand::Offer(Box::new(offer)))).await?;
         let line = format!("homing borrow {}", ShareTicket { secret, ticket });
-        Ok(NewShare { schema: Schema::new(), line, share })
+        Ok(NewShare { schema: Schema::new(), line, share, plan: Some(plan) })
     }
 
     pub(crate) async fn list_shares(&self) -> Result<Shares, ApiError> {
@@ -69,27 +84,50 @@ impl Node {
     pub(crate) async fn extend_share(&self, request: ExtendShare) -> Result<Shares, ApiError> {
         let (what, service) = (&request.share, request.service.as_ref());
         let end = self.end_after(Duration::from_secs(request.lifetime_s))?;
+        let _changing = self.shared.changing.lock().await;
         let found = self.select_shares(what, service).await?;
         // A service's name must not bring back every earlier borrower.
-        let [(share, _)] = &found[..] else { return Err(ambiguous(what, &found)) };
+        let [(share, shown)] = &found[..] else { return Err(ambiguous(what, &found)) };
+
+        let mut plan = empty_plan(&found);
+        let (title, new) =
+            (title(shown), until(&Share { expires: Some(Stamp(end)), ..shown.clone() }));
+        plan.change(format!("lend {title} {new}, instead of {}", until(shown)));
+        if shown.state == "expired" {
+            plan.gains.push(format!("{}: {}", borrower(shown), shown.service));
+        }
+        if !plan.goes_ahead(&request.apply)? {
+            return Ok(Shares { plan: Some(plan), ..only_lent(found) });
+        }
+
         self.command(what, Command::Share(ShareCommand::Extend(share.clone(), end))).await?;
         if let ShareRef::Loan(peer, _) = share {
             self.delivered(*peer).await?;
         }
-        self.select_shares(what, service).await.map(only_lent)
+        Ok(Shares { plan: Some(plan), ..only_lent(self.select_shares(what, service).await?) })
     }
 
     pub(crate) async fn end_share(&self, request: EndShare) -> Result<Shares, ApiError> {
         let (what, service) = (&request.share, request.service.as_ref());
+        let _changing = self.shared.changing.lock().await;
         let found = self.select_shares(what, service).await;
-        let whole = what.parse().ok().filter(|it| service.is_none() && self.is_exposed(it));
+        // A borrower may have the name of a service that is not lent.
+        let whole = what.parse::<Service>().ok().filter(|name| {
+            let is_meant = found.iter().flatten().all(|(_, it)| it.service == *name);
+            service.is_none() && self.is_exposed(name) && is_meant
+        });
+
+        let mut plan = self.plan_ending(found.as_deref().unwrap_or_default());
+        if !plan.goes_ahead(&request.apply)? {
+            let found = if whole.is_some() { found.unwrap_or_default() } else { found? };
+            return Ok(Shares { plan: Some(plan), ..only_lent(found) });
+        }
+
         let is_withdrawn = match &whole {
-            // A borrower may have the name of a service that is not lent.
-            Some(name) if found.iter().flatten().all(|(_, it)| it.service == *name) => {
-                self.withdraw_shares(name).await?
-            }
-            _ => false,
+            Some(name) => self.withdraw_shares(name).await?,
+            None => false,
         };
+        plan.note_unforeseen(is_withdrawn, "end the shares that are unknown here since a move");
         let mut found = if is_withdrawn { found.unwrap_or_default() } else { found? };
         for (share, shown) in &mut found {
             if !is_withdrawn {
@@ -98,7 +136,23 @@ impl Node {
             shown.state = "ended".into();
             shown.expires = Some(Stamp(self.now().wall));
         }
-        Ok(only_lent(found))
+        Ok(Shares { plan: Some(plan), ..only_lent(found) })
+    }
+
+    fn plan_ending(&self, found: &[Lent]) -> Plan {
+        let mut plan = empty_plan(found);
+        for (share, shown) in found {
+            plan.change(format!("end the share of {}", title(shown)));
+            if let ShareRef::Loan(borrower_id, lent) = share
+                && shown.state == "active"
+            {
+                plan.losses.push(format!("{}: {lent}", borrower(shown)));
+                plan.cuts.extend(self.shared.streams.describe_open(|peer, service, way| {
+                    (peer, service, way) == (*borrower_id, lent, Direction::In)
+                }));
+            }
+        }
+        plan
     }
 
     /// Ends all shares and lines of a service, and returns whether there may have been any.
@@ -170,17 +224,43 @@ impl Node {
             .hint("ask the fleet's administrator for a token that includes it"))
     }
 
-    fn end_after(&self, lifetime: Duration) -> Result<Wall, ApiError> {
+    pub(super) fn end_after(&self, lifetime: Duration) -> Result<Wall, ApiError> {
         if lifetime.is_zero() {
             return Err(ApiError::new(Code::Usage, "the lifetime must be greater than zero"));
         }
-        Ok(self.now().wall.after(lifetime))
+        let end = self.now().wall.after(lifetime);
+        if end > Stamp::LAST.0 {
+            return Err(ApiError::new(Code::Usage, "that would end after the year 9999")
+                .hint("for no end, give no lifetime"));
+        }
+        Ok(end)
     }
+}
+
+/// Starts a plan that rests on these shares.
+fn empty_plan(found: &[Lent]) -> Plan {
+    let facts = |(_, it): &Lent| {
+        (it.id.clone(), it.peer.as_ref().map(|peer| peer.node_id), it.service.clone(), it.expires)
+    };
+    Plan::on(&found.iter().map(facts).collect::<Vec<_>>())
+}
+
+/// Says who has a share.
+pub(super) fn borrower(share: &Share) -> String {
+    share.peer.as_ref().map_or_else(|| "an unused line".to_owned(), PeerSummary::label)
+}
+
+fn title(share: &Share) -> String {
+    format!("{} for {}", share.service, borrower(share))
+}
+
+fn until(share: &Share) -> String {
+    share.expires.map_or_else(|| "without an end".to_owned(), |end| format!("until {end}"))
 }
 
 fn only_lent(lent: Vec<Lent>) -> Shares {
     let lent = lent.into_iter().map(|(_, share)| share).collect();
-    Shares { schema: Schema::new(), lent, borrowed: Vec::new() }
+    Shares { schema: Schema::new(), lent, borrowed: Vec::new(), plan: None }
 }
 
 fn is_meant(peer: &PeerSummary, text: &str) -> bool {

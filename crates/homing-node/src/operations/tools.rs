@@ -1,9 +1,9 @@
 //! The operations behind `mcp tools` and `mcp call`.
 
+use homing_api::ApiError;
 use homing_api::agent::Done;
 use homing_api::tool_clients::ToolAnswer;
 use homing_api::tools::{ToolCall, ToolList, ToolProgress, ToolQuery, ToolResult};
-use homing_api::{ApiError, Schema};
 use homing_control::problem::stopping;
 
 use crate::node::Node;
@@ -39,6 +39,6 @@ impl Node {
     }
 
     pub(crate) fn answer_tool_question(&self, answer: &ToolAnswer) -> Result<Done, ApiError> {
-        Ok(Done { schema: Schema::new(), changed: self.shared.tool_clients.answer(answer)? })
+        Ok(Done::new(self.shared.tool_clients.answer(answer)?))
     }
 }

@@ -4,11 +4,11 @@ use std::time::Duration;
 
 use homing_api::attestation::parse_requirement;
 use homing_api::documents::{
-    ApproveRequest, HandshakeRequest, Pending, PendingRequest, Standing, TrustChange, TrustEntry,
-    TrustList, TrustShow, parse_offer,
+    ApproveRequest, HandshakeRequest, PeerRequest, Pending, PendingRequest, Standing, TrustChange,
+    TrustEntry, TrustList, TrustShow, parse_offer,
 };
 use homing_api::trust::{RequestTerms, ServiceLimits, StatementFacts};
-use homing_api::{ApiError, Code, HOMING, Schema, Stamp, words};
+use homing_api::{ApiError, Apply, Code, HOMING, Schema, Stamp, words};
 use homing_control::agent::{expect_answer, peer_ref};
 use homing_control::events::summary_of;
 use homing_control::problem::keys::is_unconfirmed;
@@ -21,7 +21,7 @@ use homing_types::{NodeId, Now, Scope, Service, StatementKind};
 
 use super::openings::OwnServices;
 use super::standing::standing;
-use super::{state_of, trust_facts};
+use super::{state_of, trust_facts, trust_plan};
 use crate::node::Node;
 
 /// How long an answer waits for the peer's confirmation, when the peer is connected.
@@ -35,6 +35,7 @@ impl Node {
     /// Grants trust to a peer and requests it in return. The peer may be a ticket or a code.
     pub async fn handshake(&self, request: HandshakeRequest) -> Result<TrustChange, ApiError> {
         let HandshakeRequest { peer, reason, services, lifetime_s, .. } = request;
+        self.check_lifetime(lifetime_s)?;
         if has_none(services.as_deref()) {
             return Err(ApiError::new(Code::Usage, "a handshake cannot ask for `none`").hint(
                 format!("to open nothing of this agent: {HOMING} handshake PEER --offer none"),
@@ -49,14 +50,14 @@ impl Node {
         let command = limited_to(request.limits.as_deref(), command);
         let command = beyond_policy_if(request.beyond_policy, command);
         let is_public = self.query(Agent::pointer_key).await?.is_some();
-        let mut change = match self.trust_command(&peer, command).await {
+        let mut change = match self.change_trust(&peer, command, &request.apply).await {
             Err(error) if is_public && error.code == Code::NotFound => Err(error.hint(format!(
                 "a public relay knows no names, so use its code: {HOMING} handshake CODE; on that \
                  peer, `homing info --code` prints it"
             ))),
             other => other,
         }?;
-        if let Some(peer) = contact.filter(|_| !change.delivered) {
+        if let Some(peer) = contact.filter(|_| !change.delivered && !request.apply.dry_run) {
             let deadline = self.now().mono.after(FIRST_CONTACT_WAIT);
             while !change.delivered && self.now().mono < deadline {
                 tokio::time::sleep(TRUST_POLL).await;
@@ -73,6 +74,7 @@ impl Node {
     /// Approves a request, or changes a grant.
     pub async fn approve(&self, request: ApproveRequest) -> Result<TrustChange, ApiError> {
         let ApproveRequest { peer, services, lifetime_s, .. } = request;
+        self.check_lifetime(lifetime_s)?;
         let services = with_limited(services, request.limits.as_deref());
         let none = services.clone().filter(|list| has_none(Some(list.as_slice())));
         self.check_requester(&peer).await?;
@@ -98,7 +100,13 @@ impl Node {
             command = Command::Answering(request.terms, Box::new(command));
         }
         let command = limited_to(request.limits.as_deref(), command);
-        self.trust_command(&peer, beyond_policy_if(request.beyond_policy, command)).await
+        let command = beyond_policy_if(request.beyond_policy, command);
+        self.change_trust(&peer, command, &request.apply).await
+    }
+
+    fn check_lifetime(&self, seconds: Option<u64>) -> Result<(), ApiError> {
+        let lifetime = seconds.filter(|seconds| *seconds > 0).map(Duration::from_secs);
+        lifetime.map_or(Ok(()), |lifetime| self.end_after(lifetime).map(drop))
     }
 
     /// Returns the configured lifetime, which must not make a renewal longer than the old grant.
@@ -109,26 +117,56 @@ impl Node {
     }
 
     /// Rejects a peer's request.
-    pub async fn reject(&self, peer: &str) -> Result<TrustChange, ApiError> {
+    pub async fn reject(&self, request: &PeerRequest) -> Result<TrustChange, ApiError> {
+        let PeerRequest { peer, apply } = request;
         self.check_requester(peer).await?;
-        self.trust_command(peer, Command::Reject { peer: peer_ref(peer)? }).await
+        self.change_trust(peer, Command::Reject { peer: peer_ref(peer)? }, apply).await
     }
 
     /// Revokes trust, and closes every stream with the peer before returning.
-    pub async fn revoke(&self, peer: &str) -> Result<TrustChange, ApiError> {
+    pub async fn revoke(&self, request: &PeerRequest) -> Result<TrustChange, ApiError> {
+        let PeerRequest { peer, apply } = request;
         // This makes a member known that has not been needed yet; the command reports any failure.
         let _ = self.identify(peer).await;
-        self.trust_command(peer, Command::Revoke { peer: peer_ref(peer)? }).await
+        self.change_trust(peer, Command::Revoke { peer: peer_ref(peer)? }, apply).await
     }
 
     /// Cancels this agent's statement about a peer, which leaves it what a fleet's policy allows.
-    pub async fn trust_reset(&self, peer: &str) -> Result<TrustChange, ApiError> {
+    pub async fn trust_reset(&self, request: &PeerRequest) -> Result<TrustChange, ApiError> {
+        let PeerRequest { peer, apply } = request;
         let id = self.identify(peer).await?;
-        self.trust_command(peer, Command::ResetTrust { peer: PeerRef::NodeId(id) }).await
+        self.change_trust(peer, Command::ResetTrust { peer: PeerRef::NodeId(id) }, apply).await
     }
 
-    async fn trust_command(&self, what: &str, command: Command) -> Result<TrustChange, ApiError> {
-        expect_answer!(Answer::Trust { peer, state, changed } = self.command(what, command).await?);
+    /// Plans a command that signs a statement, and carries it out if `apply` lets it.
+    async fn change_trust(
+        &self,
+        what: &str,
+        command: Command,
+        apply: &Apply,
+    ) -> Result<TrustChange, ApiError> {
+        // A handshake may search for its peer for a long time, and must not hold up a revocation.
+        let dry_run = Command::DryRun(Box::new(command.clone()));
+        let (mut peer, mut plan) = self.plan_statement(what, dry_run.clone()).await?;
+        let changing = match apply.basis {
+            Some(_) => Some(self.shared.changing.lock().await),
+            None => None,
+        };
+        if changing.is_some() {
+            (peer, plan) = self.plan_statement(what, dry_run).await?;
+        }
+
+        let state = if plan.goes_ahead(apply)? {
+            let answer = self.command(what, command).await?;
+            expect_answer!(Answer::Trust { state, changed, .. } = answer);
+            plan.note_unforeseen(changed, "sign a new statement");
+            state
+        } else {
+            let now = self.now();
+            self.query(move |agent| agent.peer(now, peer).trust.state).await?
+        };
+        drop(changing);
+
         let (now, own) = (self.now(), self.own_services());
         let opens = self.query(move |agent| {
             let view = agent.peer(now, peer);
@@ -140,9 +178,10 @@ impl Node {
             schema: Schema::new(),
             peer: self.summary(peer).await?,
             state: state_of(state),
-            changed,
+            changed: plan.changed,
             delivered: self.delivered(peer).await?,
             standing: self.standing_with(peer).await?,
+            plan: Some(plan),
         })
     }
 
@@ -243,6 +282,7 @@ fn standing_of(agent: &Agent, now: Now, view: &PeerView) -> Standing {
         unconfirmed: is_unconfirmed(view.trust.ours.as_ref()),
         unconfirmed_by_peer: is_unconfirmed(view.trust.theirs.as_ref()),
         terms: view.trust.request().map(terms_of),
+        basis: Some(trust_plan::empty(view).basis),
     }
 }
 
@@ -307,6 +347,7 @@ fn pending_of(
         reason: asked.reason.clone(),
         asked: Stamp(asked.issued),
         seen_before: view.trust.ours.is_some() || view.alias.is_some(),
+        was_refused: view.trust.ours.as_ref().is_some_and(trust_plan::is_refusal),
         standing: standing_of(agent, now, view),
     })
 }

@@ -91,13 +91,21 @@ async fn no_operation_ignores_a_query_parameter_or_a_property() {
         let error = refusal(method, &format!("{path}?surplus=1"), None).await;
         assert!(error.contains("surplus"), "{operation:?}: {error}");
         // A request with a flattened part reports its missing properties first.
-        let body = match operation.request {
-            Some("TestPolicy") => r#"{"surplus":1,"from":"a","to":"b","service":"c"}"#,
-            Some("ExposeRequest") => r#"{"surplus":1,"target":{"kind":"url","url":"http://a"}}"#,
-            Some("FetchRequest") => r#"{"surplus":1,"what":"a"}"#,
-            _ => r#"{"surplus":1,"peer":"nobody"}"#,
+        let mut body = serde_json::json!({"surplus": 1});
+        let error = loop {
+            let error = refusal(method, &path, Some(&body.to_string())).await;
+            let Some((_, rest)) = error.split_once("missing field `") else { break error };
+            let field = rest.split('`').next().unwrap();
+            if operation.request == Some("AuditProof") {
+                break error;
+            }
+            body[field] = match field {
+                "target" => serde_json::json!({"kind": "url", "url": "http://a"}),
+                "relay" => "https://relay.test/".into(),
+                "lifetime_s" => 1.into(),
+                _ => "a".into(),
+            };
         };
-        let error = refusal(method, &path, Some(body)).await;
         // A proof may come from a later version, so it keeps its unknown properties.
         let is_named = error.contains("surplus") || operation.request == Some("AuditProof");
         assert!(is_named || error.contains("takes no body"), "{operation:?}: {error}");

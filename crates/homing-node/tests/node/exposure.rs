@@ -7,9 +7,11 @@ use std::time::Duration;
 use futures_util::stream;
 use homing_api::Code;
 use homing_api::documents::{ApproveRequest, ExposeRequest};
-use homing_api::exposures::{Mode, Target};
+use homing_api::exposures::{Mode, Target, UnexposeRequest};
+use homing_api::plan::Apply;
 use homing_node::{Node, Stream};
 use homing_testing::{WAIT_LIMIT, until_async};
+use homing_types::Service;
 use http_body_util::{BodyExt, Empty, StreamBody};
 use hyper::body::{Bytes, Frame, Incoming};
 use hyper::client::conn::{http1, http2};
@@ -321,7 +323,9 @@ async fn a_stale_guard_does_not_remove_a_newer_service() {
     let request = ExposeRequest::new(Target::Tcp { host: "localhost".into(), port: 9 }, None);
     let (_, held) = node.expose_held(request.clone(), Default::default()).await.unwrap();
     let name = "9".parse().unwrap();
-    node.unexpose(&name).await.unwrap();
+    node.unexpose(&UnexposeRequest { name: Service::clone(&name), apply: Apply::default() })
+        .await
+        .unwrap();
     assert!(node.expose(request).await.unwrap().changed);
     // The guard may be dropped outside the runtime.
     std::thread::spawn(move || drop(held)).join().unwrap();

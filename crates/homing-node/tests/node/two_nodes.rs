@@ -7,7 +7,7 @@ use futures_util::FutureExt;
 use homing_api::documents::{ApproveRequest, HandshakeRequest, IncomingStream};
 use homing_api::peers::PathKind;
 use homing_api::streams::{ListenRequest, StreamState};
-use homing_api::trust::TrustState;
+use homing_api::trust::{PeerRequest, TrustState};
 use homing_api::{ApiError, Code};
 use homing_node::Node;
 use homing_testing::{WAIT_LIMIT, until_async};
@@ -174,7 +174,7 @@ async fn revoking_severs_live_streams_at_once() {
     let mut five = [0; 5];
     accepted.recv.read_exact(&mut five).await.unwrap();
 
-    assert_eq!(a.revoke("agent-b").await.unwrap().state, TrustState::RevokedByUs);
+    assert_eq!(a.revoke(&PeerRequest::of("agent-b")).await.unwrap().state, TrustState::RevokedByUs);
     let here = accepted.recv.read(&mut five).now_or_never();
     assert_matches!(here, Some(Err(_)), "the stream outlived the command: {here:?}");
     let ended = tokio::time::timeout(WAIT_LIMIT, stream.recv.read(&mut five)).await.unwrap();
@@ -203,7 +203,7 @@ async fn a_severed_stream_says_so_through_the_local_api() {
     outgoing.io.write_all(b"x").await.unwrap();
     let mut one = [0];
     taken.io.read_exact(&mut one).await.unwrap();
-    a.revoke("agent-b").await.unwrap();
+    a.revoke(&PeerRequest::of("agent-b")).await.unwrap();
     until_async("both ends know", || async {
         let ours = client(&a).stream_outcome(incoming.id).await.unwrap();
         let theirs = client(&b).stream_outcome(outgoing.id).await.unwrap();

@@ -1,4 +1,4 @@
-//! Accepts connections on the listener of `homing forward`, and gives each a stream.
+//! Accepts connections on the listener of a forward, and gives each a stream.
 //!
 //! ```text
 //! accept ──► open a stream ──► carry bytes, or serve requests ──► ended
@@ -6,7 +6,7 @@
 //!                 └ failed: the command gets the socket, and decides whether to try again
 //! ```
 //! The command gets no socket whose first bytes have gone with the stream's header, unless the host
-//! has refused them.
+//! has refused them. A saved forward has no command, and its failures go to the log.
 //!
 //! Not here: sessions, datagrams and the time without a daemon, which the command handles.
 
@@ -35,6 +35,7 @@ use tokio::net::UnixStream;
 use tokio::net::unix::OwnedWriteHalf;
 use tokio::sync::{Mutex, OwnedSemaphorePermit, watch};
 use tokio::time::{Sleep, sleep, timeout};
+use tracing::warn;
 
 use crate::call_limit::CallLimit;
 use crate::dialer::Dialer;
@@ -86,14 +87,7 @@ impl Forward {
         let listener = SharedListener::of(socket.ok_or(io::ErrorKind::InvalidData)?)?;
         let stopped = self.dialer.agent.ended();
         let (_serving, serving) = watch::channel(());
-        let shared = Arc::new(Shared {
-            is_tag: matches!(tag_ref(&self.peer), Ok(Some(_))),
-            forward: self,
-            reports_all: options.reports_all,
-            reads: parking_lot::Mutex::default(),
-            to_command: Mutex::new(to_command),
-            serving,
-        });
+        let shared = self.share(Some(to_command), options.reports_all, serving);
         tokio::select! {
             biased;
             _ = from_command.read_u8() => return Ok(()),
@@ -103,6 +97,29 @@ impl Forward {
         // The agent resets the streams with its own reason. The command leaves after the last report.
         from_command.read_u8().await.ok();
         Ok(())
+    }
+
+    /// Serves a listener of the daemon's own. Dropping this future resets its connections.
+    #[boxed]
+    pub async fn serve_saved(self, listener: SharedListener) {
+        let (_serving, serving) = watch::channel(());
+        self.share(None, false, serving).accept(listener).await;
+    }
+
+    fn share(
+        self,
+        to_command: Option<OwnedWriteHalf>,
+        reports_all: bool,
+        serving: watch::Receiver<()>,
+    ) -> Arc<Shared> {
+        Arc::new(Shared {
+            is_tag: matches!(tag_ref(&self.peer), Ok(Some(_))),
+            forward: self,
+            reports_all,
+            reads: parking_lot::Mutex::default(),
+            to_command: to_command.map(Mutex::new),
+            serving,
+        })
     }
 }
 
@@ -114,7 +131,7 @@ struct Shared {
     /// What the host of the latest stream reads. `None` for sessions and datagrams, which must not
     /// get any bytes.
     reads: parking_lot::Mutex<Option<Reads>>,
-    to_command: Mutex<OwnedWriteHalf>,
+    to_command: Option<Mutex<OwnedWriteHalf>>,
     /// Closes when the command has gone.
     serving: watch::Receiver<()>,
 }
@@ -296,11 +313,19 @@ impl Connection {
     async fn tell(&mut self, state: State, socket: Option<BorrowedFd<'_>>) {
         self.is_reported = true;
         self.report.state = state;
+        let Some(to_command) = &self.shared.to_command else {
+            if let Some(error) = &self.report.error {
+                let Forward { peer, service, .. } = &self.shared.forward;
+                warn!(peer, %service, %error, reason = error.why, "a forwarded connection failed");
+            }
+            return;
+        };
+
         if let Some(peer) = self.peer.filter(|_| self.shared.is_tag && self.report.member.is_none())
         {
             self.report.member = self.shared.forward.dialer.agent.summary(peer).await.ok();
         }
-        let mut to_command = self.shared.to_command.lock().await;
+        let mut to_command = to_command.lock().await;
         // This fails only if the command has gone, which ends the connection anyway.
         wire::write(&mut to_command, &self.report, socket).await.ok();
     }

@@ -133,9 +133,9 @@ impl Streams {
         if !self.is_draining() && !service.is_reserved() {
             incoming.promise_answers();
         }
-        if let Some(queues) = self.tables().listeners.get(&service) {
-            incoming.announce(queues.handling);
-        }
+        let handling = self.tables().listeners.get(&service).map_or_default(|it| it.handling);
+        incoming.announce(handling);
+        let is_for_tag = incoming.is_for_tag;
         let opened = tokio::time::timeout(ANSWER_TIMEOUT, incoming.accept(protocol)).await;
         let opened = match opened {
             Ok(Ok(opened)) => opened,
@@ -145,7 +145,9 @@ impl Streams {
         self.counts.accepted.fetch_add(1, Ordering::Relaxed);
         debug!(peer = %peer.fmt_short(), %service, "stream accepted");
         debug!("waiting for the service to take the stream");
-        let stream = self.register(party, &service, opened, Direction::In);
+        let mut stream = self.register(party, &service, opened, Direction::In);
+        stream.is_for_tag = is_for_tag;
+        stream.watch_peer(handling);
         if is_late {
             stream.activity().set_late();
         }

@@ -56,6 +56,8 @@ pub(crate) struct Entry {
     pub(super) bulk_requests: AtomicU64,
     /// Whether the local program has aborted the stream only because it was done with it.
     pub(super) is_dismissed: AtomicBool,
+    /// Whether the stream was allowed, and has lost its access later.
+    is_withdrawn: AtomicBool,
 }
 
 /// A stream's load, with what is needed to name it after the stream has closed.
@@ -108,6 +110,7 @@ impl Entry {
             has_ended: AtomicBool::new(false),
             bulk_requests: AtomicU64::new(0),
             is_dismissed: AtomicBool::new(false),
+            is_withdrawn: AtomicBool::new(false),
             calls,
         }
     }
@@ -180,7 +183,14 @@ impl Entry {
         // At the host, a stream that its caller did not need is reset before its first byte.
         let is_unused = self.incoming && self.bytes() == (0, 0) && self.state().1 == Some(gone());
         let is_dismissed = is_unused || self.is_dismissed.load(Ordering::Acquire);
-        if is_dismissed { None } else { self.state().1.map(|error| error.code) }
+        if is_dismissed { None } else { self.break_code() }
+    }
+
+    /// Returns why the stream has broken, for the call log. Only a call that was turned away counts
+    /// as denied there, or every change of a policy would look like an intrusion.
+    pub(super) fn break_code(&self) -> Option<Code> {
+        let code = self.state().1?.code;
+        Some(if self.is_withdrawn.load(Ordering::Acquire) { Code::StreamBroken } else { code })
     }
 
     /// Writes the stream's own record, once it and all its reported requests have ended.
@@ -193,13 +203,17 @@ impl Entry {
         call.route = self.calls.route();
         // A service's own refusal stands, however the stream has ended after it.
         let error = if call.error.is_none() { self.recorded_error() } else { None };
+        // Each request that has lost its access has a record, and an idle connection is no call.
+        let counts = &self.calls.requests;
+        let has_requests = counts.begun.load(Ordering::Relaxed) > 0;
+        let is_excused = has_requests && self.is_withdrawn.load(Ordering::Acquire);
+        let error = if is_excused { None } else { error };
         error.into_iter().for_each(|code| call.fail(code));
         if error.is_some() && call.outcome == CallOutcome::Denied {
             // The rule that allowed the stream is not the one that has ended it.
             let permit = self.calls.permit();
             call.rule = (!permit.is_open()).then(|| permit.for_stream().rule.clone());
         }
-        let counts = &self.calls.requests;
         call.requests = Some(counts.begun.load(Ordering::Relaxed)).filter(|count| *count > 0);
         // If nothing on it was served, its record would only contradict or repeat the others.
         let is_unserved = call.requests == Some(counts.unserved.load(Ordering::Relaxed));
@@ -301,8 +315,19 @@ impl Entry {
         self.cut(why);
     }
 
+    /// Resets a stream that has lost its access.
+    pub(super) fn withdraw(&self, cause: ResetCause, why: ApiError) {
+        self.is_withdrawn.store(true, Ordering::Release);
+        self.reset(cause, why);
+    }
+
     /// Records why the peer has reset the stream, and returns that as an error.
     pub(super) fn on_peer_reset(&self, cause: ResetCause) -> ApiError {
+        // A rule against raw bytes refuses a stream before the host's first byte, unless it is new.
+        let was_served = self.bytes().0 > 0;
+        if was_served && matches!(cause, ResetCause::Withdrawn | ResetCause::Filtered) {
+            self.is_withdrawn.store(true, Ordering::Release);
+        }
         self.peer_cause.get_or_init(|| cause);
         cause.error()
     }

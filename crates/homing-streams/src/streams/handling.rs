@@ -22,6 +22,7 @@ impl Stream {
 
     pub(crate) fn set_handling(&self, handling: Handling) {
         self.open.entry.handling.get_or_init(|| handling);
+        self.watch_peer(handling);
     }
 
     /// Waits for the host's first bytes. Returns none if the stream ends or breaks. Cancel-safe.

@@ -22,6 +22,7 @@ mod failure;
 mod handling;
 mod listener;
 mod outcomes;
+mod peer_timeout;
 mod peers;
 mod permits;
 mod raw;
@@ -84,6 +85,7 @@ pub struct Stream {
     open: OpenStream,
     connection: Connection,
     switch: Arc<Switch>,
+    is_for_tag: bool,
     /// Dropped after `open`, which reports a break to it.
     lease: Opaque<Mutex<Option<Arc<dyn OutcomeSink>>>>,
 }
@@ -116,6 +118,12 @@ impl Stream {
     #[must_use]
     pub fn protocol(&self) -> Protocol {
         self.open.entry.protocol
+    }
+
+    /// Returns whether the caller of an incoming stream can turn to another member of a tag.
+    #[must_use]
+    pub fn is_for_tag(&self) -> bool {
+        self.is_for_tag
     }
 
     /// Returns the stream's span in the log, for the task that serves it.
@@ -333,7 +341,7 @@ impl Streams {
         }
         // The grant may have changed since the stream was authorised.
         if tables.scopes.get(&peer).is_some_and(|scope| is_outside(&entry, peer, scope)) {
-            entry.reset(ResetCause::Withdrawn, problem::scope_narrowed(peer, &entry.service));
+            entry.withdraw(ResetCause::Withdrawn, problem::scope_narrowed(peer, &entry.service));
         }
         self.recheck_permit(&entry, changes);
         if tables.enforces_evidence {
@@ -344,7 +352,8 @@ impl Streams {
         let receipts =
             self.receipts.get().map(|it| it.register(&connection, send.id().into(), reader));
         let open = OpenStream { entry, streams: self.me.clone(), _receipts: receipts };
-        Stream { send, recv, open, connection, switch, lease: Opaque::new(Mutex::default()) }
+        let lease = Opaque::new(Mutex::default());
+        Stream { send, recv, open, connection, switch, is_for_tag: false, lease }
     }
 
     /// Resets all streams with a peer that is no longer trusted.
@@ -355,7 +364,7 @@ impl Streams {
         drop(tables);
         for entry in entries {
             self.counts.severed.fetch_add(1, Ordering::Relaxed);
-            entry.cut(problem::trust_ended(peer));
+            entry.withdraw(ResetCause::Aborted, problem::trust_ended(peer));
         }
     }
 
@@ -368,7 +377,7 @@ impl Streams {
         drop(tables);
         for entry in outside {
             self.counts.severed.fetch_add(1, Ordering::Relaxed);
-            entry.reset(ResetCause::Withdrawn, problem::scope_narrowed(peer, &entry.service));
+            entry.withdraw(ResetCause::Withdrawn, problem::scope_narrowed(peer, &entry.service));
         }
     }
 

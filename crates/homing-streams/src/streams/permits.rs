@@ -101,7 +101,7 @@ impl Streams {
             // The core follows only the streams of other agents, and ends those itself.
             if entry.peer == self.agent.node_id && !party.permit.for_stream().allows {
                 let message = format!("this agent may no longer use its service {}", entry.service);
-                entry.reset(ResetCause::Withdrawn, ApiError::new(Code::PolicyDenied, message));
+                entry.withdraw(ResetCause::Withdrawn, ApiError::new(Code::PolicyDenied, message));
             }
         }
     }

@@ -39,7 +39,7 @@ impl Stream {
         task::spawn(async move {
             tokio::select! {
                 error = filtered => if let Some(entry) = entry.upgrade() {
-                    entry.reset(ResetCause::Filtered, error);
+                    entry.withdraw(ResetCause::Filtered, error);
                 },
                 () = dropped => {}
             }

@@ -113,8 +113,8 @@ impl ReportedRequest {
 
 impl Drop for ReportedRequest {
     fn drop(&mut self) {
-        if let (_, Some(error)) = self.stream.0.state() {
-            self.exchange.get_mut().on_break(error.code);
+        if let Some(code) = self.stream.0.break_code() {
+            self.exchange.get_mut().on_break(code);
         }
     }
 }

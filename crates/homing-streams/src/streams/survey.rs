@@ -7,6 +7,7 @@ use std::time::Duration;
 use homing_api::calls::Direction;
 use homing_api::drain::Work;
 use homing_api::streams::Protocol;
+use homing_api::words;
 use homing_mcp::observe::Seen;
 use homing_mcp::work::{Item, Weight};
 use homing_os::clock;
@@ -15,7 +16,7 @@ use homing_types::{NodeId, Service};
 use super::entry::{Entry, StreamLoad};
 use super::{Streams, Tables};
 use crate::activity::{Explained, Load};
-use crate::calls::{PushObserver, SharedLedger, ledger_time};
+use crate::calls::{CallSource, PushObserver, SharedLedger, ledger_time};
 
 /// How long idle sessions hold up a drain, since a call may have crossed the notice.
 const CROSSING_TIME: Duration = Duration::from_secs(1);
@@ -29,6 +30,10 @@ pub struct Survey {
     pub unattended: usize,
     /// Some of both, the running ones first.
     pub named: Vec<Work>,
+    /// The connections whose bytes are not read, and on which nothing seems to run.
+    pub idle: usize,
+    /// Some of those.
+    pub named_idle: Vec<Work>,
     /// Streams without a request that have not closed yet.
     closing: usize,
     /// Open streams that were admitted during the drain, and that no unfinished work needs.
@@ -89,14 +94,24 @@ impl Survey {
             return;
         }
         self.closing += load.closing;
-        self.add_running(load.running, || {
-            let kind = if activity.is_http() { "request" } else { "stream" };
-            let mut work = work(kind, calls.direction == Direction::In);
-            work.peer = Some(calls.peer);
-            work.peer_name = calls.peer_name();
-            work.service = Some(calls.service.to_string());
-            work
-        });
+        let kind = if activity.is_http() { "request" } else { "stream" };
+        self.add_running(load.running, || work_on(calls, kind));
+    }
+
+    fn add_idle(&mut self, entry: &Entry) {
+        self.idle += 1;
+        if self.named_idle.len() < self.names_max {
+            self.named_idle.push(work_on(&entry.calls, "connection"));
+        }
+    }
+}
+
+fn work_on(calls: &CallSource, kind: &str) -> Work {
+    Work {
+        peer: Some(calls.peer),
+        peer_name: calls.peer_name(),
+        service: Some(calls.service.to_string()),
+        ..work(kind, calls.direction == Direction::In)
     }
 }
 
@@ -129,15 +144,49 @@ impl Streams {
         let tables = self.tables();
         let explained = tables.survey_ledgers(outgoing_end, &mut survey);
         let may_cross = clock::since_boot().since(tables.drain_began) < CROSSING_TIME;
-        for entry in tables.open.values().filter(|it| it.incoming || it.id < outgoing_end) {
-            let explained = explained.get(&entry.id).copied().unwrap_or_default();
-            survey.add_stream(&StreamLoad::of(entry, entry.load(explained, may_cross)));
+        for entry in tables.open.values() {
+            let mut running = 0;
+            if entry.incoming || entry.id < outgoing_end {
+                let explained = explained.get(&entry.id).copied().unwrap_or_default();
+                let load = entry.load(explained, may_cross);
+                running = load.running + explained.requests;
+                survey.add_stream(&StreamLoad::of(entry, load));
+            }
+
+            // An HTTP client just connects again. Another may be in a transaction, or hold a lock.
+            let is_raw = !entry.activity.is_http() && entry.bytes() != (0, 0);
+            if running == 0 && is_raw && entry.is_of_user() {
+                survey.add_idle(entry);
+            }
         }
         for closed in tables.undelivered.values() {
             survey.add_stream(closed);
         }
         survey.add_calls(tables.calls.range(..outgoing_end).count());
         survey
+    }
+}
+
+impl Streams {
+    /// Describes the open streams that a change would cut, by peer, service and direction.
+    pub fn describe_open(
+        &self,
+        is_cut: impl Fn(NodeId, &Service, Direction) -> bool,
+    ) -> Vec<String> {
+        let mut counts = BTreeMap::<String, usize>::new();
+        for entry in self.tables().open.values().filter(|entry| entry.is_of_user()) {
+            let Entry { peer, service, calls, incoming, .. } = &**entry;
+            if is_cut(*peer, service, calls.direction) {
+                let peer = calls.peer_name().unwrap_or_else(|| peer.fmt_short());
+                let route = match incoming {
+                    true => format!("from {peer} to {service}"),
+                    false => format!("to {service} at {peer}"),
+                };
+                *counts.entry(route).or_default() += 1;
+            }
+        }
+        let describe = |(route, count)| format!("{} {route}", words::count(count, "connection"));
+        counts.into_iter().map(describe).collect()
     }
 }
 
@@ -185,6 +234,14 @@ impl Tables {
 }
 
 impl Entry {
+    /// Returns whether the stream is open, and belongs to a user's program rather than to Homing.
+    fn is_of_user(&self) -> bool {
+        let service = &self.service;
+        let is_built_in =
+            service.is_reserved() || service.is_console() || service.is_for_all_trusted();
+        !is_built_in && self.end.lock().is_none()
+    }
+
     fn load(&self, explained: Explained, may_cross: bool) -> Load {
         // The gateway's requests count as calls, and a console's page polls while it is open.
         let is_exempt =

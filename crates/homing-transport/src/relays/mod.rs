@@ -12,7 +12,6 @@
 //! The reasons are in `docs/decisions/019-own-relay-connections.md`.
 
 pub(crate) mod causes;
-mod choice;
 pub(crate) mod client;
 mod connection;
 mod connector;
@@ -177,7 +176,9 @@ impl Relays {
     /// Chooses the relays to use, after their list or the state of one has changed.
     fn review(&self) {
         let fleets = self.fleets.lock();
-        let mut in_use = choice::in_use(&self.book.current(), &fleets, |r| self.error(r).is_some());
+        let mut in_use = homing_core::fleets::relays_in_use(&self.book.current(), &fleets, |r| {
+            self.error(r).is_some()
+        });
         // A record holds few relays, and the public ones must not crowd out the user's own.
         in_use.sort_by_key(|relay| relay.is_among(&self.book.public));
         for switch in &self.switches {

@@ -40,6 +40,11 @@ impl Transport {
 }
 
 impl WindowAccess {
+    /// Sends a packet that the peer has to acknowledge.
+    pub fn ping(&self, connection: &Connection) {
+        self.0.upgrade().inspect(|shared| shared.windows.ping(connection));
+    }
+
     /// Allows growth for a stream, all of whose bytes must pass through `switch`.
     pub fn allow(&self, switch: &Switch, connection: &Connection, send: &SendStream) {
         let Some(windows) = self.0.upgrade().map(|shared| shared.windows.clone()) else { return };

@@ -2,7 +2,10 @@
 
 use std::str::FromStr;
 
+use hkdf::Hkdf;
 use minicbor::{Decode, Encode};
+use sha2::Sha256;
+use zeroize::Zeroizing;
 
 use super::error::{FleetError, within};
 use super::limits::{
@@ -10,7 +13,9 @@ use super::limits::{
 };
 use crate::limits::SERVICES_MAX;
 use crate::name::{LabelError, text_form};
-use crate::{Name, PublicKey, Service, Wall};
+use crate::{IdentityKey, Name, PublicKey, Service, Wall};
+
+const LABEL_CONTEXT: &[u8] = b"homing invitation label v1\0";
 
 /// An invitation key and the limits on the memberships that it signs.
 #[derive(Clone, Debug, PartialEq, Eq, Encode, Decode)]
@@ -48,6 +53,34 @@ pub struct Invitation {
     pub lasting: Option<bool>,
     #[n(11)]
     pub(super) reissue: Option<Reissue>,
+    /// The name by which its signer can find it, and make its token again.
+    #[n(12)]
+    pub label: Option<Label>,
+}
+
+/// The name of an invitation, and what derives its secret from the key that signs it.
+#[derive(Clone, Debug, PartialEq, Eq, Encode, Decode)]
+#[cbor(map)]
+pub struct Label {
+    /// The name that the administrator has chosen.
+    #[n(1)]
+    pub name: Name,
+    /// A random number, so that a later invitation with this name has another secret.
+    #[n(2)]
+    pub salt: u64,
+}
+
+impl Label {
+    /// Returns the secret of the invitation that `signer` signs with this label.
+    #[must_use]
+    pub fn secret(&self, signer: &IdentityKey) -> IdentityKey {
+        let seed = Zeroizing::new(signer.to_secret_seed());
+        let mut secret = Zeroizing::new([0; 32]);
+        Hkdf::<Sha256>::new(Some(&self.salt.to_be_bytes()), seed.as_slice())
+            .expand_multi_info(&[LABEL_CONTEXT, self.name.as_str().as_bytes()], &mut *secret)
+            .expect("32 bytes are a valid length");
+        IdentityKey::from_seed(*secret)
+    }
 }
 
 /// Marks an extension or a confirmation.
@@ -93,6 +126,7 @@ impl Invitation {
             limit: None,
             lasting: None,
             reissue: None,
+            label: None,
         }
     }
 
@@ -135,7 +169,8 @@ impl Invitation {
     }
 
     /// Returns whether the two differ only in what an extension may change.
-    pub(super) fn has_limits_of(&self, other: &Self) -> bool {
+    #[must_use]
+    pub fn has_limits_of(&self, other: &Self) -> bool {
         let Self { expires, lasting, reissue, .. } = *other;
         self.is_personal() == other.is_personal()
             && Self { expires, lasting, reissue, ..self.clone() } == *other

@@ -46,6 +46,8 @@ pub const RULE_SERVICES_MAX: usize = 256;
 pub const POLICY_BYTES_MAX: usize = NOTICE_BYTES_MAX - 1_024;
 /// Maximum number of earlier policies that a policy names; older ones count as replaced.
 pub const POLICY_ANCESTORS_MAX: usize = 16;
+/// Maximum number of edits that a policy lists; undoing an older one goes unnoticed.
+pub const POLICY_EDITS_MAX: usize = 48;
 /// Maximum number of conflicting policies in a ledger; the oldest is dropped.
 pub const POLICIES_MAX: usize = 4;
 /// Maximum number of relays in a fleet's list.

@@ -34,7 +34,7 @@ use crate::key::{KeyParseError, PublicKey};
 use crate::name::{LabelError, Name};
 pub use closure::Closure;
 pub use error::FleetError;
-pub use invitation::{Invitation, NamePattern, UseLimit};
+pub use invitation::{Invitation, Label, NamePattern, UseLimit};
 pub use invite_limits::{InviteFault, InviteLimits};
 pub use issuer::Issuer;
 pub use ledger::{
@@ -42,7 +42,9 @@ pub use ledger::{
 };
 pub use membership::{Membership, Terms};
 pub use notice::{Body, Notice, NoticeId};
-pub use policy::{Action, Party, Policy, PolicyFault, PolicyPart, PolicyTest, Rule, Selector};
+pub use policy::{
+    Action, Difference, Edit, Party, Policy, PolicyFault, PolicyPart, PolicyTest, Rule, Selector,
+};
 pub use snapshot::Snapshot;
 pub use tag::TagRef;
 pub use token::Token;

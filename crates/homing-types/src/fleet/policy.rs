@@ -12,10 +12,11 @@
 //! services = ["5432", "8000-8100"]
 //! ```
 //! `check` refuses what can never match, `shadows` finds rules that never decide, `wire` has the
-//! signed form, `limits` has rules about single requests, and `succession` tells a replacement from
-//! a conflict.
+//! signed form, `limits` has rules about single requests, `succession` tells a replacement from
+//! a conflict, and `edits` says who has changed what.
 
 mod check;
+mod edits;
 mod limits;
 mod selector;
 mod services;
@@ -35,6 +36,7 @@ use crate::attestation::Requirement;
 use crate::permit::CallRate;
 use crate::{Name, NodeId, Service};
 pub use check::{PolicyFault, PolicyPart};
+pub use edits::{Difference, Edit};
 pub use selector::Selector;
 pub(super) use succession::Policies;
 

@@ -144,11 +144,15 @@ fn variable_names() -> impl Iterator<Item = String> {
     std::env::vars_os().filter_map(|(name, _)| name.into_string().ok())
 }
 
-fn read_layers(session: &Session) -> Result<(Layers, Vec<String>), ApiError> {
+fn file_and_environment(session: &Session) -> Result<Layers, ApiError> {
     // Variables that are not valid UTF-8 are ignored.
     let texts = std::env::vars_os()
         .filter_map(|(k, v)| Some((k.into_string().ok()?, v.into_string().ok()?)));
-    let mut layers = Layers::read(&session.home.config(), texts).map_err(api_error)?;
+    Layers::read(&session.home.config(), texts).map_err(api_error)
+}
+
+fn read_layers(session: &Session) -> Result<(Layers, Vec<String>), ApiError> {
+    let mut layers = file_and_environment(session)?;
     let saved = SavedFlags::read(&session.home).map_err(|error| {
         api_error(error).hint(format!("correct up.toml, or discard it: {HOMING} restart --reset"))
     })?;
@@ -157,20 +161,29 @@ fn read_layers(session: &Session) -> Result<(Layers, Vec<String>), ApiError> {
     Ok((layers, warnings))
 }
 
-/// Lists the keys that have changed in the file since the daemon started and are not overridden.
+/// Lists the keys for which the file or the default has another value than the running daemon.
+///
+/// That includes a flag which is no longer saved, if the daemon `has_saved_flags`.
 pub(crate) fn unapplied(
     session: &Session,
     now: &ConfigView,
+    is_reset: bool,
+    has_saved_flags: bool,
 ) -> Result<Vec<&'static str>, ApiError> {
-    let layers = layers(session)?;
+    let layers = if is_reset { file_and_environment(session)? } else { layers(session)? };
     let settings = layers.settings();
     let of_file = settings.iter().filter(|s| matches!(s.origin, Origin::Default | Origin::File));
     let comparable = |it: &Setting| if it.key == start::EXPOSE { entry(it) } else { listed(it) };
     let changed = of_file.map(comparable).filter(|entry| {
         let running = now.values.iter().find(|running| running.key == entry.key);
         running.is_some_and(|running| {
-            matches!(running.origin, ApiOrigin::Default | ApiOrigin::File)
-                && plain(&running.value) != plain(&entry.value)
+            let is_followed = match running.origin {
+                ApiOrigin::Default | ApiOrigin::File => true,
+                // A reset keeps the key's place, and a forgotten peer does no harm.
+                ApiOrigin::Flag => has_saved_flags && !["identity", "peers"].contains(&entry.key),
+                _ => false,
+            };
+            is_followed && plain(&running.value) != plain(&entry.value)
         })
     });
     Ok(changed.map(|entry| entry.key).collect())

@@ -15,7 +15,8 @@ use super::audit::Unsent;
 use super::daemon_run::{self, RunArgs};
 use super::drain::{self, Grace};
 use super::service::lifecycle;
-use super::start::{self, DaemonState, StartArgs};
+use super::start::DaemonState;
+use super::up::{self, UpArgs};
 use super::{OK, Outcome, info, logs, restart, role};
 use crate::session::Session;
 
@@ -30,7 +31,7 @@ pub(super) const SIGNAL_TIMEOUT: Duration = Duration::from_secs(40);
 pub(crate) enum DaemonCommand {
     /// Start the daemon and save its flags; same as `homing up`
     #[command(after_help = help_text!("daemon-start"))]
-    Start(StartArgs),
+    Start(UpArgs),
     /// Stop the daemon; same as `homing down`
     #[command(after_help = help_text!("daemon-stop"))]
     Stop {
@@ -68,7 +69,7 @@ impl DaemonCommand {
 
 pub(crate) async fn run(session: &Session, command: DaemonCommand) -> Outcome {
     match command {
-        DaemonCommand::Start(args) => start::up(session, &args).await,
+        DaemonCommand::Start(args) => up::run(session, &args).await,
         DaemonCommand::Stop { grace } => stop(session, grace).await,
         DaemonCommand::Status { check } => status(session, check).await,
         DaemonCommand::Run(args) => daemon_run::run(session, &args).await,

@@ -8,6 +8,7 @@ use std::io::Write;
 use clap::Args;
 use homing_api::agent::Info;
 use homing_api::{ApiError, Client, Code};
+use homing_home::config::declaration::FORWARD;
 use homing_home::config::{ConfigError, Origin, Settings, outbound};
 use homing_home::home::HomeError;
 use homing_home::identity_file;
@@ -121,8 +122,10 @@ fn settings(session: &Session, args: &RunArgs) -> Result<Flags, ApiError> {
     args.start.prepare(session)?;
     args.start.join.stage(session)?;
     let mut settings = args.start.settings();
-    // These flags are not saved, so their services are a setting of this run.
+    // These flags are not saved, so their services and forwards are settings of this run.
     settings.extend(args.start.services().map(|text| (EXPOSE, text)));
+    let forwards = &args.start.forward;
+    settings.extend((!forwards.is_empty()).then(|| (FORWARD, forwards.join(","))));
     if args.start.reset {
         ExposeFlags::parse(&args.start.without_services())?.stage(session)?;
     }

@@ -12,7 +12,7 @@ use data_encoding::BASE64;
 use homing_api::agent::Done;
 use homing_api::hint::shell_path;
 use homing_api::references::ResolveReference;
-use homing_api::{ApiError, Code, HOMING, Schema};
+use homing_api::{ApiError, Code, HOMING};
 use homing_core::references::limits::LIFETIME_LASTING;
 use homing_os::{clock, text_file};
 use homing_types::ipns::{IpnsContent, validity_text};
@@ -119,7 +119,7 @@ pub(super) async fn publish(
         .map_err(|e| ApiError::new(Code::Usage, e.to_string()))?;
     let signed = Reference { record, binding: Some(binding) };
     let changed = session.client()?.take_reference(&BASE64.encode(&signed.to_bytes())).await?;
-    let done = Done { schema: Schema::new(), changed: changed.changed };
+    let done = Done::new(changed.changed);
     let until = homing_api::Stamp(ends);
     let text = || {
         let advice =

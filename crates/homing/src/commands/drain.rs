@@ -135,6 +135,20 @@ pub(super) fn warn_if_cut(status: &DrainStatus) {
         let hint = if was_awaited { "\nto wait longer, use --grace" } else { "" };
         output::inform(&format!("warning: {}{hint}", describe_cut(status)));
     }
+    if status.idle > 0 {
+        let count = words::count_as(status.idle, "idle connection was", "idle connections were");
+        let names: String = idle_connections(status).iter().flat_map(|it| ["\n  ", it]).collect();
+        output::inform(&format!("warning: {count} closed{names}"));
+    }
+}
+
+/// Names the connections without a running request that a stop closes.
+pub(super) fn idle_connections(status: &DrainStatus) -> Vec<String> {
+    let mut names: Vec<_> =
+        status.idle_connections.iter().take(LISTED_MAX).map(describe_work).collect();
+    let more = status.idle.saturating_sub(names.len() as u64);
+    names.extend((more > 0).then(|| format!("and {more} more")));
+    names
 }
 
 /// Warns that a stop has left messages in the outbox, if it has.

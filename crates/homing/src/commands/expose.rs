@@ -15,6 +15,7 @@ use serde::Serialize;
 use super::attest::view::{self, WithAttestation};
 use super::exposing::{ExposeOutput, ExposingArgs, in_current_dir, warn_if_declared};
 use super::own_service::OwnService;
+use super::plan::{self, PlanFlags};
 use super::{OK, Outcome, card, header_file, share, trial};
 use crate::help::with_guess;
 use crate::output;
@@ -65,6 +66,8 @@ enum ExposeCommand {
     Rm {
         /// Service name, as shown by `homing expose list`
         name: OwnService,
+        #[command(flatten)]
+        plan: PlanFlags,
     },
 }
 
@@ -111,21 +114,26 @@ pub(crate) async fn run(session: &Session, args: ExposeArgs) -> Outcome {
         Some(ExposeCommand::Restart { name }) => {
             return trial::restart(session, &name.name(session).await?).await;
         }
-        Some(ExposeCommand::Rm { name }) => {
-            let name = &name.name(session).await?;
-            let request = UnexposeRequest { name: name.clone() };
-            let before = session.client()?.services().await?;
-            let done = session.client()?.unexpose(&request).await?;
+        Some(ExposeCommand::Rm { name, plan: flags }) => {
+            let (name, client) = (&name.name(session).await?, session.client()?);
+            let before = client.services().await?;
+            let remove =
+                async |apply| client.unexpose(&UnexposeRequest { name: name.clone(), apply }).await;
+            let Some(done) = flags.carry_out(session, remove).await? else { return Ok(OK) };
+
             let removed = before.services.iter().find(|it| it.name == *name);
             let lent = removed.and_then(share::borrowers).map(|it| format!(", or {it}"));
             let text = format!("✓ {name} is no longer exposed{}\n", lent.unwrap_or_default());
             session.out.result(&done, Vec::new, || text);
+            plan::remark(session, done.plan.as_ref());
             warn_if_declared(&before, name);
             card::warn_if_advertised(session.client()?, name).await;
         }
         None => {
             let request = args.options.request(&target(&args)?, args.name.as_ref())?;
-            let (exposed, hold) = args.options.expose(session, &request).await?;
+            let Some((exposed, hold)) = args.options.expose(session, &request).await? else {
+                return Ok(OK);
+            };
             return hold.during(show(session, &exposed)).await;
         }
     }

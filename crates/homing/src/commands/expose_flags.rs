@@ -7,12 +7,13 @@ use std::fs::File;
 
 use homing_api::documents::{ExposeRequest, ServiceSource};
 use homing_api::exposures::UnexposeRequest;
-use homing_api::{ApiError, Code};
+use homing_api::{ApiError, Apply, Code, Plan};
 use homing_expose::exposure::{StagedServices, check_services};
 use homing_home::config::Layers;
 use homing_home::config::declaration::{Declaration, EXPOSE};
 
 use super::exposing::{self, warn_if_declared};
+use super::forward_flags::ForwardFlags;
 use super::service::lifecycle;
 use super::start::StartArgs;
 use super::{launch, trial};
@@ -24,6 +25,7 @@ pub(super) struct ExposeFlags {
     pub(super) changes: StagedServices,
     /// The flags as a setting, in whose terms a fault is reported.
     layers: Layers,
+    forwards: ForwardFlags,
 }
 
 impl StartArgs {
@@ -39,11 +41,11 @@ impl StartArgs {
         self.services().is_some_and(|text| text.trim().is_empty())
     }
 
-    /// Returns the flags for a process that finds the services staged.
+    /// Returns the flags for a process that finds the services and the forwards staged.
     pub(super) fn without_services(&self) -> Self {
         let expose = Vec::from_iter(self.exposes_nothing().then(String::new));
         let set = self.set.iter().filter(|(key, _)| *key != EXPOSE).cloned().collect();
-        Self { expose, set, ..self.clone() }
+        Self { expose, set, forward: Vec::new(), ..self.clone() }
     }
 }
 
@@ -54,7 +56,8 @@ impl ExposeFlags {
         let services = layers.declared_services().map_err(api_error)?;
         let services = services.into_iter().map(Declaration::into_request).collect();
         let clears = args.reset || args.exposes_nothing();
-        Ok(Self { changes: StagedServices { clears, services }, layers })
+        let forwards = ForwardFlags::parse(args)?;
+        Ok(Self { changes: StagedServices { clears, services }, layers, forwards })
     }
 
     /// Refuses what `homing expose` would refuse.
@@ -66,6 +69,7 @@ impl ExposeFlags {
 
     /// Leaves the changes for the next start, and returns those that were waiting before.
     pub(super) fn stage(&self, session: &Session) -> Result<Option<StagedServices>, ApiError> {
+        self.forwards.stage(&session.home)?;
         if self.changes.is_empty() {
             return Ok(None);
         }
@@ -77,36 +81,43 @@ impl ExposeFlags {
         Ok(Some(earlier))
     }
 
-    /// Makes the changes in the running daemon, and returns whether they made a difference.
-    pub(super) async fn apply(self, session: &Session) -> Result<bool, ApiError> {
+    /// Makes the changes in the running daemon.
+    pub(super) async fn apply(self, session: &Session, apply: &Apply) -> Result<Plan, ApiError> {
+        let mut plan = self.forwards.apply(session, apply).await?;
         if self.changes.is_empty() {
-            return Ok(false);
+            return Ok(plan);
         }
         let client = session.client()?;
         let before = client.services().await?;
-        let mut changed = false;
+        let inform = |text: String| (!apply.dry_run).then(|| output::inform(&text));
+
         for old in before.services.iter().filter(|it| !before.declared.contains_key(&it.name)) {
             if self.changes.removes(&old.name, old.source.unwrap_or(ServiceSource::Saved)) {
-                changed |=
-                    client.unexpose(&UnexposeRequest { name: old.name.clone() }).await?.changed;
-                output::inform(&format!("note: removed {}, which came from --expose", old.name));
+                let request = UnexposeRequest { name: old.name.clone(), apply: apply.clone() };
+                plan.include(client.unexpose(&request).await?.plan.unwrap_or_default());
+                inform(format!("note: removed {}, which came from --expose", old.name));
             }
         }
+
         let mut given = Vec::new();
         for request in self.changes.services {
-            let request = ExposeRequest { replace: true, from_flag: true, ..request };
-            let (exposed, _) = exposing::expose(client, &request, false).await?;
+            let apply = apply.clone();
+            let request = ExposeRequest { replace: true, from_flag: true, apply, ..request };
+            let exposed = client.expose(&request).await?;
             let name = &exposed.service.name;
             if !exposed.replaced.is_empty() {
-                output::inform(&format!("note: changed {name}: {}", exposed.replaced.join(", ")));
+                inform(format!("note: changed {name}: {}", exposed.replaced.join(", ")));
                 warn_if_declared(&before, name);
             }
-            exposing::warn_of_variables(session, &exposed.service);
-            changed |= exposed.changed;
+            plan.include(exposed.plan.unwrap_or_default());
             given.push(exposed.service);
         }
-        trial::report_all(session, &given).await;
-        Ok(changed)
+
+        if !apply.dry_run {
+            given.iter().for_each(|service| exposing::warn_of_variables(session, service));
+            trial::report_all(session, &given).await;
+        }
+        Ok(plan)
     }
 }
 

@@ -14,6 +14,7 @@ use serde::Serialize;
 
 use super::attest::view;
 use super::expose::{warn_of_missing_script, warn_of_other_names};
+use super::plan::{self, PlanFlags};
 use super::{OK, Outcome, header_file, trial};
 use crate::output;
 use crate::session::{Session, daemon_stopped};
@@ -22,12 +23,17 @@ use crate::session::{Session, daemon_stopped};
 pub(super) struct ExposingArgs {
     #[command(flatten)]
     service: ServiceArgs,
-    /// Change the service of this name if there is one, and close its streams
+    /// Change the service of this name, and close its streams. Options that are not named stay
     #[arg(long, conflicts_with = "foreground")]
     replace: bool,
+    /// Take an option away, such as sticky or env=API_KEY; implies --replace; may be repeated
+    #[arg(long, value_name = "OPTION", conflicts_with = "foreground")]
+    drop: Vec<String>,
     /// Expose the service only while this command runs
-    #[arg(long)]
+    #[arg(long, conflicts_with_all = ["dry_run", "basis"])]
     pub(super) foreground: bool,
+    #[command(flatten)]
+    plan: PlanFlags,
 }
 
 /// Keeps a service of `--foreground` exposed.
@@ -44,15 +50,23 @@ impl ExposingArgs {
         }
         let request =
             in_current_dir(|base| self.service.request(target.clone(), name.cloned(), base))?;
-        Ok(ExposeRequest { replace: self.replace, ..request })
+        Ok(ExposeRequest { replace: self.replace, drop: self.drop.clone(), ..request })
     }
 
+    /// Has the daemon expose a service. Returns `None` after a dry run.
     pub(super) async fn expose(
         &self,
         session: &Session,
         request: &ExposeRequest,
-    ) -> Result<(Exposed, Hold), ApiError> {
-        let exposed = expose(session.client()?, request, self.foreground).await?;
+    ) -> Result<Option<(Exposed, Hold)>, ApiError> {
+        let client = session.client()?;
+        let exposed = if self.foreground {
+            Some(hold(client, request).await?)
+        } else {
+            let expose =
+                async |apply| client.expose(&ExposeRequest { apply, ..request.clone() }).await;
+            self.plan.carry_out(session, expose).await?.map(|exposed| (exposed, Hold(None)))
+        };
         warn_of_lost_restrictions(session).await;
         Ok(exposed)
     }
@@ -63,7 +77,7 @@ impl ExposingArgs {
         session: &Session,
         mut request: ExposeRequest,
         protocol: ServiceProtocol,
-    ) -> Result<(Exposed, Hold), ApiError> {
+    ) -> Result<Option<(Exposed, Hold)>, ApiError> {
         if let Some(other) = request.protocol.filter(|stated| *stated != protocol) {
             let message = format!("--protocol {other} cannot be used with `{protocol} expose`");
             return Err(ApiError::new(Code::Usage, message).hint("omit --protocol"));
@@ -93,32 +107,13 @@ async fn warn_of_lost_restrictions(session: &Session) {
     }
 }
 
-/// Has the daemon expose a service, and warns if a change affects its borrowers.
-pub(super) async fn expose(
-    client: &Client,
-    request: &ExposeRequest,
-    is_held: bool,
-) -> Result<(Exposed, Hold), ApiError> {
-    let (exposed, hold) = send(client, request, is_held).await?;
-    if exposed.changed {
-        super::share::warn_of_borrowers(&exposed.service);
-    }
-    Ok((exposed, hold))
-}
-
-async fn send(
-    client: &Client,
-    request: &ExposeRequest,
-    is_held: bool,
-) -> Result<(Exposed, Hold), ApiError> {
-    if !is_held {
-        return Ok((client.expose(request).await?, Hold(None)));
-    }
+async fn hold(client: &Client, request: &ExposeRequest) -> Result<(Exposed, Hold), ApiError> {
     let mut events = client.expose_held(request).await?;
     let first = events.recv().await?.ok_or_else(daemon_stopped)?;
-    let exposed = serde_json::from_str(&first.data).map_err(|e| {
+    let exposed: Exposed = serde_json::from_str(&first.data).map_err(|e| {
         ApiError::new(Code::Internal, format!("invalid event from the daemon: {e}"))
     })?;
+    super::share::warn_of_borrowers(&exposed.service);
     Ok((exposed, Hold(Some(events))))
 }
 
@@ -209,6 +204,7 @@ impl<'a> ExposeOutput<'a> {
     /// Points out what the owner may not expect of the service.
     pub(super) fn warn(&self, session: &Session) {
         let service = &self.exposed.service;
+        plan::remark(session, self.exposed.plan.as_ref());
         if let Some(file) = &self.header_file {
             header_file::warn(session, file);
         }

@@ -22,7 +22,8 @@ mod report;
 
 use std::path::Path;
 
-use homing_api::{ApiError, Client, Code};
+use homing_api::documents::RevokeInvitation;
+use homing_api::{ApiError, Apply, Client, Code};
 use homing_fleet::{Admin, Daemon, Keyring, expect_fleet, startup};
 use homing_os::text_file;
 
@@ -89,15 +90,17 @@ async fn dispatch(context: &Context<'_>, command: FleetCommand) -> Outcome {
         FleetCommand::Invite(args) => invite::run(context, *args).await,
         FleetCommand::TrustIssuer(args) => issuers::trust(context, *args).await,
         FleetCommand::Issuers(_) => issuers::list(context).await,
-        FleetCommand::Extend { invitation, period } => {
-            periods::extend(context, invitation, &period).await
+        FleetCommand::Extend { invitation, period, plan } => {
+            periods::extend(context, invitation, &period, &plan).await
         }
-        FleetCommand::Close { invitation } => periods::close(context, invitation).await,
-        FleetCommand::Join { token, ephemeral, offer } => {
-            join::run(context, JoinFlags::new(token, ephemeral, offer)).await
+        FleetCommand::Close { invitation, plan } => {
+            periods::close(context, invitation, &plan).await
         }
-        FleetCommand::Offer { services } => offer::run(context, services).await,
-        FleetCommand::Leave(_) => join::leave(context).await,
+        FleetCommand::Join { token, ephemeral, offer, plan } => {
+            join::run(context, JoinFlags::new(token, ephemeral, offer), &plan).await
+        }
+        FleetCommand::Offer { services, plan } => offer::run(context, services, &plan).await,
+        FleetCommand::Leave { plan, .. } => join::leave(context, &plan).await,
         FleetCommand::List => overview::list(context).await,
         FleetCommand::Show(_) => overview::show(context).await,
         FleetCommand::Log(_) => history::log(context).await,
@@ -111,26 +114,33 @@ async fn dispatch(context: &Context<'_>, command: FleetCommand) -> Outcome {
         }
         FleetCommand::Policy(command) => policy::run(context, command).await,
         FleetCommand::Relay(command) => relays::run(context, command).await,
-        FleetCommand::Rename { agent, name } => assignments::rename(context, agent, &name).await,
-        FleetCommand::Retag { agent, tags, .. } => assignments::retag(context, agent, tags).await,
-        FleetCommand::Remove { away: Some(away), ask, .. } => {
-            removals::remove_absent(context, away, ask.yes).await
+        FleetCommand::Rename { agent, name, plan } => {
+            assignments::rename(context, agent, &name, &plan).await
         }
-        FleetCommand::Remove { agents, ask, .. } => {
-            removals::remove(context, agents, ask.yes).await
+        FleetCommand::Retag { agent, tags, plan, .. } => {
+            assignments::retag(context, agent, tags, &plan).await
         }
-        FleetCommand::Readmit { agent } => removals::readmit(context, agent).await,
-        FleetCommand::Revoke { invitation, keep_members, stolen, ask } => {
-            removals::revoke(context, invitation, keep_members, stolen, ask.yes).await
+        FleetCommand::Remove { away: Some(away), plan, .. } => {
+            removals::remove_absent(context, away, &plan).await
+        }
+        FleetCommand::Remove { agents, plan, .. } => {
+            removals::remove(context, &agents, &plan).await
+        }
+        FleetCommand::Readmit { agent, plan } => removals::readmit(context, agent, &plan).await,
+        FleetCommand::Revoke { invitation, keep_members, stolen, plan } => {
+            let (fleet, invitation) = (context.fleet.clone(), invitation_argument(invitation));
+            let apply = Apply::default();
+            let request = RevokeInvitation { fleet, invitation, stolen, keep_members, apply };
+            removals::revoke(context, &request, &plan).await
         }
         FleetCommand::Delegate(args) => changes::delegate(context, args).await,
-        FleetCommand::Rotate { ask, .. } => removals::rotate(context, ask.yes).await,
-        FleetCommand::Compact { forget_before, ask, .. } => {
-            removals::compact(context, forget_before, ask.yes).await
+        FleetCommand::Rotate { plan, .. } => removals::rotate(context, &plan).await,
+        FleetCommand::Compact { forget_before, plan, .. } => {
+            removals::compact(context, forget_before, &plan).await
         }
         FleetCommand::Export(_) => changes::export(context).await,
-        FleetCommand::Import { file, sign_again, ask } => {
-            changes::import(context, &file, sign_again, ask.yes).await
+        FleetCommand::Import { file, sign_again, plan } => {
+            changes::import(context, &file, sign_again, &plan).await
         }
     }
 }

@@ -4,6 +4,7 @@
 //! connections wait for up to `--timeout`.
 
 mod connections;
+mod saved;
 
 use std::net::SocketAddr;
 use std::sync::Arc;
@@ -11,18 +12,20 @@ use std::sync::atomic::AtomicU64;
 use std::time::Duration;
 
 use clap::Args;
+use homing_api::places::{LocalAddress, PeerService};
 use homing_api::{ApiError, Code};
 use homing_node::daemon::raise_open_files;
+use homing_node::local_listener::LocalListener;
 use homing_types::Service;
 use serde::Serialize;
 
 use self::connections::Forwarder;
 use super::Outcome;
+use super::plan::PlanFlags;
 use super::streams::SESSIONS;
 use crate::output::{self, Format, Output};
-use crate::pipes::address::{LocalAddress, PeerService};
 use crate::pipes::dial::Dialer;
-use crate::pipes::packets;
+use crate::pipes::{address, packets};
 use crate::session::Session;
 use crate::signals;
 
@@ -31,19 +34,30 @@ const CONNECT_TIMEOUT: Duration = Duration::from_secs(10);
 
 /// Forward a local port or socket to a peer's service
 #[derive(Debug, Args)]
-#[command(after_help = help_text!("forward"))]
+#[command(
+    args_conflicts_with_subcommands = true,
+    subcommand_negates_reqs = true,
+    after_help = help_text!("forward")
+)]
 pub(crate) struct ForwardArgs {
+    #[command(subcommand)]
+    command: Option<saved::Command>,
     /// PORT, HOST:PORT, unix:/path or udp:PORT; the default host is 127.0.0.1
-    #[arg(value_name = "LOCAL")]
-    local: LocalAddress,
+    #[arg(value_name = "LOCAL", required = true)]
+    local: Option<LocalAddress>,
     /// A peer and its port or service. With tag:TAG as the peer, each connection goes to one member
     /// with that tag
-    #[arg(value_name = "PEER/SERVICE")]
-    to: PeerService,
+    #[arg(value_name = "PEER/SERVICE", required = true)]
+    to: Option<PeerService>,
     /// Keep connections alive across outages and daemon restarts; the peer must use `homing listen
     /// --resume`
     #[arg(long)]
     resume: bool,
+    /// Return at once, and have the daemon run the forward, also after a restart
+    #[arg(long, conflicts_with = "resume")]
+    save: bool,
+    #[command(flatten)]
+    plan: PlanFlags,
 }
 
 /// `homing.forward_ready/v1`: local programs can connect now.
@@ -56,37 +70,53 @@ struct Ready<'a> {
 }
 
 pub(crate) async fn run(session: &Session, args: &ForwardArgs) -> Outcome {
+    let (Some(local), Some(to)) = (&args.local, &args.to) else {
+        return saved::run(session, args.command.as_ref()).await;
+    };
+    if args.save {
+        return saved::save(session, local, to, &args.plan).await;
+    }
+    if args.plan.dry_run {
+        return Err(ApiError::new(Code::Usage, "--dry-run needs --save")
+            .why("a forward in the foreground changes nothing"));
+    }
+
     let mut terminate = signals::terminate()?;
     tokio::select! {
-        ended = forward(session, args) => ended.map(|never| match never {}),
+        ended = forward(session, local, to, args.resume) => ended.map(|never| match never {}),
         // Return normally on both signals, so that a Unix socket file is removed.
         _ = tokio::signal::ctrl_c() => Ok(Code::Interrupted.exit()),
         _ = terminate.recv() => Ok(super::OK),
     }
 }
 
-async fn forward(session: &Session, args: &ForwardArgs) -> Result<!, ApiError> {
+async fn forward(
+    session: &Session,
+    local: &LocalAddress,
+    to: &PeerService,
+    resumes: bool,
+) -> Result<!, ApiError> {
     let client = session.client()?.clone();
-    super::warn_if_unknown(session, &args.to.peer).await;
+    super::warn_if_unknown(session, &to.peer).await;
     let connect_timeout = session.timeout.unwrap_or(CONNECT_TIMEOUT);
-    let dialler = Dialer { client, to: args.to.clone(), preamble: args.resume.then_some(SESSIONS) };
-    if let LocalAddress::Udp(host) = &args.local {
-        if args.resume {
+    let dialler = Dialer { client, to: to.clone(), preamble: resumes.then_some(SESSIONS) };
+    if let LocalAddress::Udp(host) = local {
+        if resumes {
             return Err(ApiError::new(Code::Usage, "--resume cannot be used with UDP")
                 .hint("omit --resume; UDP programs handle packet loss themselves"));
         }
-        let socket = host.bind_udp().await?;
+        let socket = address::bind_udp(host).await?;
         let at = socket.local_addr().map_or_default(|a| format!("udp:{a}"));
-        announce(session.out, &at, &args.to);
+        announce(session.out, &at, to);
         let dialler = Dialer { preamble: Some(packets::PREAMBLE), ..dialler };
         packets::forward(socket, dialler, connect_timeout).await
     }
-    let listener = args.local.bind().await?;
+    let listener = LocalListener::bind(local).await?;
     raise_open_files();
-    announce(session.out, &listener.place, &args.to);
+    announce(session.out, &listener.place, to);
     let forwarding = Arc::new(Forwarder {
         dialler,
-        resumes: args.resume,
+        resumes,
         connect_timeout,
         out: session.out,
         next_id: AtomicU64::new(1),

@@ -10,7 +10,7 @@ use std::sync::OnceLock;
 use clap::Args;
 use homing_api::documents::{JoinFleet, JoinedFleet, parse_offer};
 use homing_api::fleets::{Fleet, Membership};
-use homing_api::{ApiError, Code, HOMING};
+use homing_api::{ApiError, Apply, Code, HOMING, Plan};
 use homing_control::problem::silence::Addresses;
 use homing_fleet::oidc::Application;
 use homing_fleet::startup::{self, Credential};
@@ -42,6 +42,9 @@ pub(crate) struct JoinFlags {
     /// Whether the user asks for this very token, rather than repeating a boot line.
     #[arg(skip)]
     is_deliberate: bool,
+    /// What the user of `fleet join` has reviewed.
+    #[arg(skip)]
+    pub(super) apply: Apply,
     // A pipe can be read only once.
     #[arg(skip)]
     token: OnceLock<Option<Credential>>,
@@ -49,7 +52,7 @@ pub(crate) struct JoinFlags {
 
 impl JoinFlags {
     pub(super) fn new(source: String, ephemeral: bool, offer: Option<Vec<Service>>) -> Self {
-        Self { join: Some(source), ephemeral, offer, is_deliberate: true, token: OnceLock::new() }
+        Self { join: Some(source), ephemeral, offer, is_deliberate: true, ..Self::default() }
     }
 
     /// Stands for flags whose token another process has already handed to the next daemon.
@@ -114,9 +117,44 @@ impl JoinFlags {
     }
 
     /// Has the daemon join with a token or code, or await its join with an invitation's ID.
-    async fn send(&self, session: &Session, token: String) -> Result<Fleet, ApiError> {
-        let request = JoinFleet { token, ephemeral: self.ephemeral, offer: self.offer.clone() };
-        Ok(session.client()?.join_fleet(&request).await?.fleet)
+    async fn send(&self, session: &Session, token: String) -> Result<JoinedFleet, ApiError> {
+        session.client()?.join_fleet(&self.request(token, self.apply.clone())).await
+    }
+
+    fn request(&self, token: String, apply: Apply) -> JoinFleet {
+        JoinFleet { token, ephemeral: self.ephemeral, offer: self.offer.clone(), apply }
+    }
+
+    /// Works out what [`Self::complete`] would change in a daemon that is running already.
+    pub(super) async fn foresee(&self, session: &Session) -> Result<Plan, ApiError> {
+        let Some(credential) = self.credential()? else { return Ok(Plan::default()) };
+        if self.join.is_none() && startup::has_left_fleet(&session.home, credential.ledger().id()) {
+            return Ok(Plan::default());
+        }
+        let text = match credential {
+            Credential::Token(token) => token.to_string(),
+            Credential::Code(application) => application.to_secret_text().to_string(),
+        };
+
+        let planned = session.client()?.join_fleet(&self.request(text, Apply::DRY_RUN)).await;
+        let joined = match (planned, self.token()?) {
+            (Err(error), Some(token)) => self.keep_standing(session, token, error).await,
+            (planned, _) => planned,
+        };
+        Ok(joined?.plan.unwrap_or_default())
+    }
+
+    /// Passes over a token in a boot line that the fleet refuses, if the agent is a member anyway.
+    async fn keep_standing(
+        &self,
+        session: &Session,
+        token: &Token,
+        error: ApiError,
+    ) -> Result<JoinedFleet, ApiError> {
+        if error.code != Code::InvitationInvalid || self.is_deliberate {
+            return Err(error);
+        }
+        Ok(unchanged(session, standing(session, token, error).await?).await)
     }
 
     /// Waits for the join that the daemon made with `token` at its start. Returns `None` if it made
@@ -125,7 +163,7 @@ impl JoinFlags {
         &self,
         session: &Session,
         token: &Token,
-    ) -> Result<Option<Fleet>, ApiError> {
+    ) -> Result<Option<JoinedFleet>, ApiError> {
         match self.send(session, token.invitation().key.to_string()).await {
             Err(error) if error.code == Code::Usage => Ok(None),
             fleet => fleet.map(Some),
@@ -184,13 +222,13 @@ impl JoinFlags {
                     .advise(&format!("note: the daemon is running; to stop it: {HOMING} down"));
             }
         })?;
-        let Some(fleet) = fleet else { return Ok(None) };
-        super::fleet::own_name::note_suffix(session, &fleet).await?;
-        super::trust::report_at_join(session, &fleet.name).await?;
-        Ok(Some(offer::with_openings(session, fleet).await))
+        let Some(joined) = fleet else { return Ok(None) };
+        super::fleet::own_name::note_suffix(session, &joined.fleet).await?;
+        super::trust::report_at_join(session, &joined.fleet.name).await?;
+        Ok(Some(joined))
     }
 
-    async fn wait(&self, session: &Session, is_new: bool) -> Result<Option<Fleet>, ApiError> {
+    async fn wait(&self, session: &Session, is_new: bool) -> Result<Option<JoinedFleet>, ApiError> {
         let Some(credential) = self.credential()? else { return Ok(None) };
         startup::unstage(&session.home);
         let token: &Token = match credential {
@@ -207,8 +245,8 @@ impl JoinFlags {
             self.watch(session, token)?;
         }
         let first = if is_new { self.first_join(session, token).await? } else { None };
-        let fleet = match first {
-            Some(fleet) => fleet,
+        let joined = match first {
+            Some(joined) => joined,
             None if self.join.is_none() && startup::has_left(&session.home, token) => {
                 return Ok(None);
             }
@@ -220,17 +258,17 @@ impl JoinFlags {
                 return Ok(None);
             }
             None => match self.send(session, token.to_string()).await {
-                Err(error) if error.code == Code::InvitationInvalid && !self.is_deliberate => {
-                    return standing(session, token, error).await.map(Some);
-                }
-                joined => joined?,
+                Err(error) => return self.keep_standing(session, token, error).await.map(Some),
+                Ok(joined) => joined,
             },
         };
+
+        let fleet = &joined.fleet;
         let own = fleet.membership.as_ref().and_then(|own| own.invitation.as_ref());
         if own.is_some_and(|own| *own != token.invitation().key.to_string()) {
             output::inform(OUTRANKED);
         }
-        if is_unanswered(&fleet) {
+        if is_unanswered(fleet) {
             output::inform(&format!(
                 "warning: nobody of fleet {} has answered yet; the agent keeps trying\n{}",
                 fleet.name,
@@ -247,7 +285,7 @@ impl JoinFlags {
                 fleet.name
             ));
         }
-        Ok(Some(fleet))
+        Ok(Some(joined))
     }
 
     /// Joins with a code. Returns `None` if a daemon that `is_new` is still trying by itself.
@@ -256,7 +294,7 @@ impl JoinFlags {
         session: &Session,
         application: &Application,
         is_new: bool,
-    ) -> Result<Option<Fleet>, ApiError> {
+    ) -> Result<Option<JoinedFleet>, ApiError> {
         let client = session.client()?;
         let health = if is_new { client.info().await?.health } else { Vec::new() };
         if let Some(item) = health.iter().find(|item| item.code == "fleet_application_pending") {
@@ -280,8 +318,12 @@ impl JoinFlags {
             return Err(error);
         };
         output::inform(&format!("warning: {error}; the agent keeps its membership"));
-        Ok(Some(fleet))
+        Ok(Some(unchanged(session, fleet).await))
     }
+}
+
+async fn unchanged(session: &Session, fleet: Fleet) -> JoinedFleet {
+    offer::with_openings(session, JoinedFleet::after(fleet, Plan::default())).await
 }
 
 /// Returns the membership that the agent has although its token was refused, or else the refusal.

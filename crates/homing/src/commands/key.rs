@@ -247,7 +247,7 @@ fn upgrade(path: &Path, old: &IdentityKey, new: &IdentityKey) -> Result<(), ApiE
             Code::KeyReplaced,
             format!("{} holds a later key of this identity", path.display()),
         )
-        .hint(format!("keep it, or write a new one: {HOMING} key issue --root FILE")));
+        .hint(format!("keep it, or write a new one: {HOMING} key issue --root FILE --renew")));
     }
     if new.epoch() < old.epoch() {
         return Err(ApiError::new(

@@ -99,6 +99,24 @@ impl LastStart {
         Ok(Self { pid: daemon.pid, settings, fixed, variables, identity, directory })
     }
 
+    /// Returns whether the running daemon has written the file, as only Homing's own program does.
+    pub(super) async fn is_recorded(session: &Session, daemon: &Info) -> bool {
+        Self::of_pid(&session.home, daemon.pid).await.is_some()
+    }
+
+    /// Waits briefly for the file of this process.
+    async fn of_pid(home: &Home, pid: u32) -> Option<Self> {
+        let recorded = async {
+            loop {
+                if let Some(last) = Self::read(home).filter(|last| last.pid == pid) {
+                    return last;
+                }
+                tokio::time::sleep(launch::POLL_INTERVAL).await;
+            }
+        };
+        tokio::time::timeout(RECORD_TIMEOUT, recorded).await.ok()
+    }
+
     fn read(home: &Home) -> Option<Self> {
         serde_json::from_slice(&std::fs::read(home.last_start()).ok()?).ok()
     }
@@ -161,16 +179,8 @@ pub(super) async fn running_config(session: &Session) -> Result<ConfigView, ApiE
     let mut config = client.config().await?;
     let hidden = config.values.iter_mut().find(|it| it.key == EXPOSE && is_redacted(it));
     let Some(setting) = hidden else { return Ok(config) };
-    let pid = client.info().await?.pid;
-    let recorded = async {
-        loop {
-            if let Some(mut last) = LastStart::read(&session.home).filter(|last| last.pid == pid) {
-                return last.settings.remove(EXPOSE);
-            }
-            tokio::time::sleep(launch::POLL_INTERVAL).await;
-        }
-    };
-    if let Ok(Some(text)) = tokio::time::timeout(RECORD_TIMEOUT, recorded).await {
+    let last = LastStart::of_pid(&session.home, client.info().await?.pid).await;
+    if let Some(text) = last.and_then(|mut last| last.settings.remove(EXPOSE)) {
         setting.value = text.into();
     }
     Ok(config)

@@ -9,6 +9,7 @@ use std::time::Duration;
 use clap::Args;
 use clap::builder::NonEmptyStringValueParser;
 use homing_api::documents::IncomingStream;
+use homing_api::places::LocalAddress;
 use homing_api::streams::{ListenRequest, Protocol};
 use homing_api::{ApiError, Client, Code};
 use homing_core::session::Reason;
@@ -22,7 +23,6 @@ use tokio::sync::{Semaphore, mpsc};
 
 use super::{OK, Outcome};
 use crate::output::{self, Output};
-use crate::pipes::address::LocalAddress;
 use crate::pipes::carry::{abort, carry, hand_over};
 use crate::pipes::end::End;
 use crate::pipes::host::{NewSession, Sessions};
@@ -325,7 +325,7 @@ impl Server {
     async fn end(&self, stream: &IncomingStream) -> Option<Result<End, ApiError>> {
         match &self.target {
             Target::Exec(command) => Some(End::program(command, stream)),
-            Target::To(place) => Some(place.connect().await.map(End::Socket)),
+            Target::To(place) => Some(crate::pipes::address::connect(place).await.map(End::Socket)),
             Target::Stdio(free) => {
                 free.try_acquire().ok()?.forget();
                 output::inform(&format!("stream from {}", stream.peer.label()));

@@ -26,6 +26,7 @@ pub(crate) mod fetch;
 pub(crate) mod find;
 pub(crate) mod fleet;
 pub(crate) mod forward;
+mod forward_flags;
 pub(crate) mod gossip;
 mod header_file;
 pub(crate) mod info;
@@ -42,6 +43,7 @@ pub(crate) mod netcheck;
 mod own_service;
 mod owners;
 pub(crate) mod ping;
+mod plan;
 mod preflight;
 mod process;
 mod program_path;
@@ -74,6 +76,7 @@ pub(crate) mod tools;
 pub(crate) mod topic;
 mod trial;
 pub(crate) mod trust;
+pub(crate) mod up;
 pub(crate) mod url;
 pub(crate) mod wait;
 
@@ -97,7 +100,7 @@ pub(crate) async fn run(session: &Session, command: Command, scope: timeout::Sco
 async fn dispatch(session: &Session, command: Command) -> Outcome {
     selection::check(session, &command).await?;
     match command {
-        Command::Up(args) => start::up(session, &args).await,
+        Command::Up(args) => up::run(session, &args).await,
         Command::Down { grace } => daemon::stop(session, grace).await,
         Command::Drain(args) => drain::run(session, &args).await,
         Command::Restart(args) => restart::run(session, args).await,

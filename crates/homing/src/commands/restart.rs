@@ -48,10 +48,22 @@ pub(crate) struct RestartArgs {
 }
 
 pub(crate) async fn run(session: &Session, args: RestartArgs) -> Outcome {
-    let RestartArgs { start: mut args, grace, detached } = args;
+    let RestartArgs { start: args, grace, detached } = args;
     if detached {
         return replacement::run(session, args).await;
     }
+    let mut plan = homing_api::Plan::on(&());
+    plan.change("restart the daemon");
+    perform(session, args, grace, &plan).await
+}
+
+/// Restarts the daemon, or starts it if none runs, and reports that as `plan`.
+pub(super) async fn perform(
+    session: &Session,
+    mut args: StartArgs,
+    grace: Grace,
+    plan: &homing_api::Plan,
+) -> Outcome {
     let _place = queue::wait(session).await?;
     let running = match launch::running(session).await {
         Err(error) if error.code == Code::VersionIncompatible => None,
@@ -67,7 +79,7 @@ pub(crate) async fn run(session: &Session, args: RestartArgs) -> Outcome {
         } else {
             expose_flags::start(session, &args).await?;
         }
-        return start::report_start(session, &args).await;
+        return start::report_start(session, &args, plan).await;
     };
     session.check_identity().await?;
     let last = LastStart::of_daemon(session, &info).await?;
@@ -78,7 +90,7 @@ pub(crate) async fn run(session: &Session, args: RestartArgs) -> Outcome {
     } else {
         replace(session, &mut args, old).await?;
     }
-    start::report_start(session, &args).await
+    start::report_start(session, &args, plan).await
 }
 
 /// The daemon that is being restarted.
@@ -110,11 +122,11 @@ impl OldDaemon {
 
 /// The contents of the files that the flags of a restart change.
 #[derive(Serialize, Deserialize)]
-struct Backup([Option<Vec<u8>>; 3]);
+struct Backup([Option<Vec<u8>>; 4]);
 
 impl Backup {
-    fn paths(home: &Home) -> [PathBuf; 3] {
-        [home.saved_flags(), home.saved_variables(), home.staged_services()]
+    fn paths(home: &Home) -> [PathBuf; 4] {
+        [home.saved_flags(), home.saved_variables(), home.staged_services(), home.forwards()]
     }
 
     fn take(home: &Home) -> Self {

@@ -7,8 +7,9 @@ use homing_api::documents::{
     BorrowRequest, EndShare, ExtendShare, ServiceView, Share, ShareRequest, Shares, TrustEntry,
 };
 use homing_api::peers::PeerSummary;
+use homing_api::places::PeerService;
 use homing_api::trust::ServiceLimits;
-use homing_api::{ApiError, Code, HOMING};
+use homing_api::{ApiError, Apply, Code, HOMING};
 use homing_control::problem;
 use homing_control::problem::silence::Addresses;
 use homing_home::flags::RequireArgs;
@@ -17,6 +18,7 @@ use homing_types::permit::describe_limits;
 use homing_types::{Service, ServiceProtocol};
 
 use super::own_service::{OwnService, is_own};
+use super::plan::{self, PlanFlags};
 use super::start::StartArgs;
 use super::trust::limits::CallLimitArgs;
 use super::trust::warn_about;
@@ -24,7 +26,6 @@ use super::{OK, Outcome, expose_flags, exposing, launch};
 use crate::help::with_guess;
 use crate::options::whole_seconds;
 use crate::output;
-use crate::pipes::address::PeerService;
 use crate::render::{Table, listed, words};
 use crate::session::Session;
 
@@ -48,6 +49,8 @@ pub(crate) struct ShareArgs {
     limits: CallLimitArgs,
     #[command(flatten)]
     require: RequireArgs,
+    #[command(flatten)]
+    plan: PlanFlags,
 }
 
 #[derive(Debug, Subcommand)]
@@ -75,6 +78,8 @@ struct Selection {
     share: String,
     /// Only this service of the borrower
     service: Option<Service>,
+    #[command(flatten)]
+    plan: PlanFlags,
 }
 
 impl Selection {
@@ -86,9 +91,9 @@ impl Selection {
         let PeerService { peer, service } =
             PeerService::of(&self.share, self.service.as_ref(), None)?;
         Ok(if is_own(session, &peer).await? {
-            Self { share: service.to_string(), service: None }
+            Self { share: service.to_string(), service: None, ..self }
         } else {
-            Self { share: peer, service: Some(service) }
+            Self { share: peer, service: Some(service), ..self }
         })
     }
 }
@@ -107,12 +112,17 @@ pub(crate) async fn run(session: &Session, mut args: ShareArgs) -> Outcome {
         (None, Some(service)) => lend(session, service.name(session).await?, &args).await,
         (None | Some(ShareCommand::List), _) => list(session).await,
         (Some(ShareCommand::Extend { which, expires }), _) => {
-            let Selection { share, service } = which.apart(session).await?;
-            extend(session, &ExtendShare { share, service, lifetime_s: expires.as_secs() }).await
+            extend(session, &which.apart(session).await?, expires).await
         }
         (Some(ShareCommand::End(which)), _) => {
-            let Selection { share, service } = which.apart(session).await?;
-            let ended = session.client()?.share_end(&EndShare { share, service }).await?;
+            let which = which.apart(session).await?;
+            let end = async |apply| {
+                let (share, service) = (which.share.clone(), which.service.clone());
+                session.client()?.share_end(&EndShare { share, service, apply }).await
+            };
+            let Some(ended) = which.plan.carry_out(session, end).await? else { return Ok(OK) };
+
+            plan::remark(session, ended.plan.as_ref());
             let mut all = listed(ended.lent.iter().map(title));
             if ended.lent.is_empty() {
                 all = "it for any borrower that has not connected since this agent moved".into();
@@ -132,11 +142,17 @@ async fn lend(session: &Session, service: Service, args: &ShareArgs) -> Outcome 
         service,
         lifetime_s: args.expires.map(|it| it.as_secs()),
         require: args.require.for_request()?,
+        apply: Apply::default(),
     };
-    let new = session.client()?.share(&request).await.map_err(|error| match error.code {
-        Code::NoSuchService => with_guess(error, "share", request.service.as_str()),
-        _ => error,
-    })?;
+    let share = async |apply| {
+        let made = session.client()?.share(&ShareRequest { apply, ..request.clone() }).await;
+        made.map_err(|error| match error.code {
+            Code::NoSuchService => with_guess(error, "share", request.service.as_str()),
+            _ => error,
+        })
+    };
+    let Some(new) = args.plan.carry_out(session, share).await? else { return Ok(OK) };
+
     session.out.advise(&format!(
         "send this line privately; the first agent to run it can use {} ({}), and nothing else:",
         new.share.service,
@@ -168,8 +184,14 @@ async fn warn_of_obstacles(session: &Session, name: &Service, limits: &CallLimit
     }
 }
 
-async fn extend(session: &Session, request: &ExtendShare) -> Outcome {
-    let changed = session.client()?.share_extend(request).await?;
+async fn extend(session: &Session, which: &Selection, lifetime: Duration) -> Outcome {
+    let extend = async |apply| {
+        let (share, service, lifetime_s) =
+            (which.share.clone(), which.service.clone(), lifetime.as_secs());
+        session.client()?.share_extend(&ExtendShare { share, service, lifetime_s, apply }).await
+    };
+    let Some(changed) = which.plan.carry_out(session, extend).await? else { return Ok(OK) };
+
     let all = listed(changed.lent.iter().map(|it| format!("{} ({})", title(it), terms(it))));
     if changed.lent.iter().any(|it| matches!(it.state.as_str(), "expired" | "inactive")) {
         output::inform(&format!(

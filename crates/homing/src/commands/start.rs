@@ -1,7 +1,6 @@
-//! `homing up` and `homing daemon start`: start the daemon and save its flags for later starts.
+//! The flags of the commands that start an agent, and the report of a start.
 //!
-//! If the daemon is already running, matching flags change nothing, `--peer` and `--expose` are
-//! applied, and any other difference is a conflict (exit 8). [`super::launch`] spawns the process.
+//! [`super::up`] decides whether a start is needed, and [`super::launch`] spawns the process.
 
 use std::net::SocketAddr;
 use std::time::Duration;
@@ -9,23 +8,21 @@ use std::time::Duration;
 use clap::Args;
 use homing_api::agent::{ConfigView, Info, Severity};
 use homing_api::documents::JoinedFleet;
-use homing_api::hint::{shell_path, shell_quote};
+use homing_api::hint::shell_path;
 use homing_api::peers::PathKind;
-use homing_api::shown::{HIDDEN, Reader};
-use homing_api::{ApiError, Code, HOMING};
+use homing_api::shown::Reader;
+use homing_api::{ApiError, Code, HOMING, Plan};
 use homing_home::config::keys::Key;
 use homing_home::config::{ConfigError, RelayChoice, SavedFlags, shown};
 use homing_os::spelling;
-use homing_types::{Name, RelayRef};
+use homing_types::Name;
 use serde::Serialize;
 use tokio::time::Instant;
 
-use super::expose_flags::{self, ExposeFlags};
 use super::join_flags::{self, JoinFlags};
 use super::last_start::running_config;
-use super::launch::running;
 use super::owners::OwnerFlags;
-use super::{OK, Outcome, config, expose, info, public};
+use super::{OK, Outcome, config, expose, expose_flags, info, public};
 use crate::output;
 use crate::render::{fields, listed};
 use crate::session::{Session, api_error};
@@ -34,11 +31,10 @@ use crate::session::{Session, api_error};
 const ONLINE_TIMEOUT: Duration = Duration::from_millis(900);
 const POLL_INTERVAL: Duration = Duration::from_millis(5);
 pub(super) const EXPOSE: &str = "expose";
-const CARD: &str = "card";
+pub(super) const CARD: &str = "card";
 
-/// Start this agent in the background
+// A doc comment would replace the summary of the commands that have these flags.
 #[derive(Clone, Debug, Default, Args)]
-#[command(after_help = help_text!("up"))]
 pub(crate) struct StartArgs {
     /// The agent's name: up to 63 letters, digits and hyphens. A host name is lowercased and its domain is dropped
     #[arg(long, value_name = "NAME", value_parser = spelling::hostname)]
@@ -52,6 +48,9 @@ pub(crate) struct StartArgs {
     /// Add or change a service: NAME=, then the arguments of `homing expose`; may be repeated
     #[arg(long, value_name = "NAME=TARGET")]
     pub(crate) expose: Vec<String>,
+    /// Have the daemon forward a local port, such as 5432=db/postgres; may be repeated
+    #[arg(long, value_name = "LOCAL=PEER/SERVICE")]
+    pub(crate) forward: Vec<String>,
     /// Sign and publish this agent card from the start
     #[arg(long, value_name = "FILE")]
     pub(crate) card: Option<String>,
@@ -83,7 +82,7 @@ pub(crate) struct StartArgs {
 }
 
 /// A configuration key and its unparsed value.
-type Setting = (&'static str, String);
+pub(super) type Setting = (&'static str, String);
 
 /// Parses `KEY=VALUE`.
 fn setting(text: &str) -> Result<Setting, String> {
@@ -128,6 +127,7 @@ struct Started<'a> {
     fleet: Option<&'a JoinedFleet>,
     #[serde(skip_serializing_if = "Option::is_none")]
     code: Option<String>,
+    plan: &'a Plan,
 }
 
 impl StartArgs {
@@ -156,7 +156,7 @@ impl StartArgs {
     }
 
     /// Returns the services and the card that this command's flags or environment declare.
-    fn declarations(&self) -> Flags {
+    pub(super) fn declarations(&self) -> Flags {
         let given = self.settings();
         let value = |name: &'static str| {
             let flag = given.iter().rfind(|(key, _)| *key == name).cloned();
@@ -166,7 +166,7 @@ impl StartArgs {
         [EXPOSE, CARD].into_iter().filter_map(value).collect()
     }
 
-    fn keeper_settings(&self) -> [Option<Setting>; 2] {
+    pub(super) fn keeper_settings(&self) -> [Option<Setting>; 2] {
         [
             (!self.log_keeper.is_empty()).then(|| ("audit.keepers", self.log_keeper.join(","))),
             self.keep_logs.then(|| ("audit.keep", "true".to_owned())),
@@ -209,6 +209,11 @@ impl StartArgs {
         if self.reset {
             SavedFlags::reset(&session.home).map_err(api_error)?;
         }
+        self.check(session)
+    }
+
+    /// Reads the token, and fails if an agent could not start with these flags.
+    pub(super) fn check(&self, session: &Session) -> Result<(), ApiError> {
         self.join.load(session)?;
         config::resolved(session, &self.settings())?;
         expect_key(session)
@@ -223,6 +228,7 @@ impl StartArgs {
         self.relay.iter().for_each(|r| push("--relay", r.to_string()));
         self.peer.iter().for_each(|p| push("--peer", p.into()));
         self.expose.iter().for_each(|e| push("--expose", e.into()));
+        self.forward.iter().for_each(|rule| push("--forward", rule.into()));
         self.card.iter().for_each(|file| push("--card", file.into()));
         self.log_keeper.iter().for_each(|keeper| push("--log-keeper", keeper.into()));
         if let Some(listen) = &self.listen {
@@ -251,44 +257,15 @@ impl StartArgs {
     }
 }
 
-pub(crate) async fn up(session: &Session, args: &StartArgs) -> Outcome {
-    let is_new_owner = args.owner.register(&session.home)?;
-    let outcome = start_or_update(session, args).await;
-    if is_new_owner && outcome.is_err() {
-        args.owner.unregister(&session.home);
-    }
-    outcome
-}
-
-async fn start_or_update(session: &Session, args: &StartArgs) -> Outcome {
-    args.prepare(session)?;
-    let old = match running(session).await? {
-        None => match expose_flags::start(session, args).await {
-            // Another command started the daemon first.
-            Err(error) if error.code == Code::AlreadyExists => {
-                running(session).await?.ok_or(error)?
-            }
-            Err(error) => return Err(error),
-            Ok(()) => return report_start(session, args).await,
-        },
-        Some(info) => info,
-    };
-    let changed = update(session, args, &old).await?;
-    if !changed {
-        note_unapplied(session).await?;
-    }
-    report(session, args, args.join.complete(session, false).await?, changed).await
-}
-
 /// Completes `--join` for a daemon that this command has started, and prints its state.
-pub(super) async fn report_start(session: &Session, args: &StartArgs) -> Outcome {
+pub(super) async fn report_start(session: &Session, args: &StartArgs, plan: &Plan) -> Outcome {
     let fleet = args.join.complete(session, true).await?;
     // The warnings must be about the new name. The daemon runs even if it does not answer this.
     let obstacle = match &args.hostname {
         Some(name) => super::fleet::own_name::obstacle(session, name).await.unwrap_or_default(),
         None => None,
     };
-    let outcome = report(session, args, fleet, true).await?;
+    let outcome = report(session, args, fleet, plan).await?;
     expose_flags::report(session, args).await?;
     if let Some(obstacle) = obstacle {
         output::inform(&format!("note: {obstacle}"));
@@ -307,12 +284,13 @@ pub(super) async fn report_start(session: &Session, args: &StartArgs) -> Outcome
 }
 
 /// Prints the state of the running daemon, the fleet that it has joined and any warnings.
-async fn report(
+pub(super) async fn report(
     session: &Session,
     args: &StartArgs,
     fleet: Option<JoinedFleet>,
-    changed: bool,
+    plan: &Plan,
 ) -> Outcome {
+    let changed = plan.changed;
     let info = wait_until_online(session).await?;
     info::expect_key_in_force(&info)?;
     let head = match changed {
@@ -335,7 +313,11 @@ async fn report(
     public::announce(session, &info).await;
     let state = DaemonState::new(Some(info), Some(changed));
     let names = || state.info.iter().map(|i| i.node_id.to_string()).collect();
-    session.out.result(&Started { state: &state, fleet: fleet.as_ref(), code }, names, || text);
+    session.out.result(
+        &Started { state: &state, fleet: fleet.as_ref(), code, plan },
+        names,
+        || text,
+    );
     config::warn_about_saved_flags(session)?;
     config::warn_about_host_names(session).await;
     for service in &services {
@@ -368,111 +350,8 @@ async fn report(
     Ok(OK)
 }
 
-/// Lists changed settings that take effect only after a restart.
-async fn note_unapplied(session: &Session) -> Result<(), ApiError> {
-    let mut waiting = config::unapplied(session, &running_config(session).await?)?;
-    waiting.extend(super::restart::unapplied_variables(session).await?);
-    if !waiting.is_empty() {
-        output::inform(&format!(
-            "note: {} changed since this daemon started; to apply: {HOMING} restart",
-            waiting.join(", ")
-        ));
-    }
-    Ok(())
-}
-
-/// Checks the flags against the running daemon, applies those that need no restart, and returns
-/// whether they changed anything.
-async fn update(session: &Session, args: &StartArgs, info: &Info) -> Result<bool, ApiError> {
-    expect_own(info)?;
-    let running = running_config(session).await?;
-    let mut different = differences(args, info, &running);
-    different.extend(differing_settings(args, &running)?);
-    let untied = args.owner.difference(info);
-    let step = if untied.is_some() {
-        // A restart with that flag would end an agent that others rely on with this program.
-        "to use it as it is, omit --stop-with and the flags that differ".to_owned()
-    } else {
-        // A restart keeps the daemon's owners.
-        let mut next = StartArgs { owner: OwnerFlags::default(), ..args.clone() };
-        let hides = |text: String| shown::text(EXPOSE, &text, Reader::Owner).contains(HIDDEN);
-        let has_secret = args.services().is_some_and(hides);
-        if has_secret {
-            next = next.without_services();
-        }
-        let flags = next.to_flags();
-        let flags: Vec<_> = flags.iter().map(|flag| shell_quote(flag)).collect();
-        // The token is not among those flags, because it is a secret.
-        let joins = matches!(args.join.credential(), Ok(Some(_)));
-        let then = if joins {
-            "; then repeat this command to join"
-        } else if has_secret {
-            "; then repeat this command"
-        } else {
-            ""
-        };
-        format!("{HOMING} restart {}{then}", flags.join(" "))
-    };
-    different.extend(untied);
-    if !different.is_empty() {
-        let message = "the daemon is running with different settings";
-        return Err(ApiError::new(Code::AlreadyExists, message)
-            .why(different.join("; "))
-            .hint(format!("{step}; to run a second agent instead, add --home DIR")));
-    }
-    let mut changed = ExposeFlags::parse(args)?.checked()?.apply(session).await?;
-    for peer in &args.peer {
-        changed |= session.client()?.add_peer(peer).await?.changed;
-    }
-    args.save(session).map_err(api_error)?;
-    if args.reset {
-        output::inform(&format!(
-            "note: the daemon keeps its current settings until you run: {HOMING} restart"
-        ));
-    }
-    Ok(changed)
-}
-
-fn differences(args: &StartArgs, info: &Info, running: &ConfigView) -> Vec<String> {
-    let mut list = Vec::new();
-    if let Some(name) = args.hostname.as_ref().filter(|n| info.name.as_ref() != Some(*n)) {
-        let now = info.name.as_ref().map_or("none", Name::as_str);
-        list.push(format!("its name is {now}, not {name}"));
-    }
-    // The first command line still matches after a fleet has removed or replaced its relay.
-    let configured = running.values.iter().filter(|it| it.key == "relays");
-    let urls = configured.filter_map(|it| it.value.as_array()).flatten();
-    let mut known: Vec<RelayRef> = urls.filter_map(|url| url.as_str()?.parse().ok()).collect();
-    known.extend(info.relays.iter().map(|link| link.relay.clone()));
-    for relay in &args.relay {
-        match relay {
-            RelayChoice::Url(relay) if !known.contains(relay) => {
-                list.push(format!("it does not use relay {}", relay.authority()));
-            }
-            RelayChoice::Public if public::code(info).is_none() => {
-                list.push("it does not use the public relays".to_owned());
-            }
-            _ => {}
-        }
-    }
-    list
-}
-
-/// Describes where the declarations, `--set`, `--listen`, `--tun` and `--ephemeral` differ from the
-/// running daemon.
-fn differing_settings(args: &StartArgs, running: &ConfigView) -> Result<Vec<String>, ApiError> {
-    let listen = args.listen.map(|listen| ("listen", listen.to_string()));
-    let tun = args.tun.then(|| ("tun.enabled", "true".to_owned()));
-    // With a token, the new membership is ephemeral whatever the daemon's setting.
-    let needs_setting = args.join.ephemeral && args.join.credential()?.is_none();
-    let flags = [listen, tun, needs_setting.then(|| ("ephemeral", "true".to_owned()))];
-    let set = args.set.iter().filter(|(key, _)| ![EXPOSE, CARD].contains(key)).cloned();
-    let set = set.chain(args.keeper_settings().into_iter().flatten());
-    let wanted: Flags = set.chain(flags.into_iter().flatten()).chain(args.declarations()).collect();
-    Ok(differing(&wanted, running))
-}
-
-fn differing(wanted: &[Setting], running: &ConfigView) -> Vec<String> {
+/// Describes where the running daemon's settings are not the `wanted` ones.
+pub(super) fn differing(wanted: &[Setting], running: &ConfigView) -> Vec<String> {
     let differs = |(name, text): &Setting| {
         let wanted = Key::find(name).and_then(|key| key.parse(text)).map(|v| v.to_string());
         let now = running.values.iter().find(|v| v.key == *name);
@@ -556,6 +435,8 @@ mod tests {
             "192.0.2.1:41641",
             "--expose",
             "mcp=-- server --flag",
+            "--forward",
+            "5432=db/postgres",
             "--card",
             "card.json",
             "--listen",
@@ -566,6 +447,6 @@ mod tests {
         ];
         let words = ["homing", "up"].into_iter().chain(given);
         let Words::Up(args) = Cli::try_parse_from(words).unwrap().command else { panic!() };
-        assert_eq!(args.to_flags(), given.map(String::from));
+        assert_eq!(args.start.to_flags(), given.map(String::from));
     }
 }

@@ -9,6 +9,7 @@ use std::time::Duration;
 
 use clap::Args;
 use homing_api::client::SocketStream;
+use homing_api::places::PeerService;
 use homing_api::{ApiError, Client, Code};
 use homing_core::session::{PREAMBLE, limits};
 use homing_mcp_client::tunnel::is_outage;
@@ -18,7 +19,6 @@ use tokio::time::Instant;
 
 use super::{OK, Outcome, replica};
 use crate::output;
-use crate::pipes::address::PeerService;
 use crate::pipes::carry::carry;
 use crate::pipes::dial::{Dialer, Preamble, is_transient};
 use crate::pipes::end::End;

@@ -15,8 +15,8 @@ use homing_api::documents::{
     TrustShow,
 };
 use homing_api::peers::{PathKind, PeerSummary};
-use homing_api::trust::{GrantEffect, StatementFacts, TrustState};
-use homing_api::{ApiError, Code, HOMING, Stamp};
+use homing_api::trust::{GrantEffect, PeerRequest, StatementFacts, TrustState};
+use homing_api::{ApiError, Apply, Code, HOMING, Stamp};
 use homing_home::flags::RequireArgs;
 use homing_os::spelling::TICKET_PREFIX;
 use homing_types::Service;
@@ -24,12 +24,13 @@ use tokio::time::Instant;
 
 use super::attest::require::report_verdict;
 use super::attest::view::{self, WithAttestation};
+use super::plan::{self, PlanFlags};
 use super::{OK, Outcome};
 use crate::options::whole_seconds;
 use crate::output;
 use crate::render::{Table, fields, identity, words};
 use crate::session::Session;
-pub(crate) use fleet::{report_at_join, report_outliving, warn_about};
+pub(crate) use fleet::{report_at_join, warn_about};
 use limits::LimitArgs;
 pub(crate) use pending::pending;
 pub(crate) use shown::Shown;
@@ -65,6 +66,8 @@ pub(crate) struct HandshakeArgs {
     wait: bool,
     #[command(flatten)]
     limits: LimitArgs,
+    #[command(flatten)]
+    plan: PlanFlags,
 }
 
 /// Approve a request, or change what a trusted peer may use
@@ -93,6 +96,8 @@ pub(crate) struct ApproveArgs {
     limits: LimitArgs,
     #[command(flatten)]
     require: RequireArgs,
+    #[command(flatten)]
+    plan: PlanFlags,
 }
 
 /// Reject a request
@@ -101,6 +106,8 @@ pub(crate) struct ApproveArgs {
 pub(crate) struct RejectArgs {
     /// Name, address or node ID
     peer: String,
+    #[command(flatten)]
+    plan: PlanFlags,
 }
 
 /// List, inspect, revoke or reset trust
@@ -124,6 +131,8 @@ pub(crate) enum TrustCommand {
     Reset {
         /// Name, address or node ID
         peer: String,
+        #[command(flatten)]
+        plan: PlanFlags,
     },
 }
 
@@ -132,9 +141,8 @@ pub(crate) enum TrustCommand {
 pub(crate) struct RevokeArgs {
     /// Name, address or node ID
     peer: String,
-    /// Skip the confirmation prompt
-    #[arg(long, short)]
-    yes: bool,
+    #[command(flatten)]
+    plan: PlanFlags,
 }
 
 pub(crate) async fn run(session: &Session, command: TrustCommand) -> Outcome {
@@ -142,7 +150,7 @@ pub(crate) async fn run(session: &Session, command: TrustCommand) -> Outcome {
         TrustCommand::List => list(session).await,
         TrustCommand::Show { peer } => show(session, &peer).await,
         TrustCommand::Revoke(args) => revoke(session, &args).await,
-        TrustCommand::Reset { peer } => fleet::reset(session, &peer).await,
+        TrustCommand::Reset { peer, plan } => fleet::reset(session, &peer, &plan).await,
     }
 }
 
@@ -159,12 +167,18 @@ pub(crate) async fn handshake(session: &Session, args: &HandshakeArgs) -> Outcom
         lifetime_s: args.expires.map(|d| d.as_secs()),
         beyond_policy: args.beyond_policy,
         limits,
+        apply: Apply::default(),
     };
-    let asked = session.client()?.handshake(&request).await;
-    let mut change = asked.map_err(|error| match error.code {
-        Code::Usage | Code::NotFound => peer_file::error(&args.peer).unwrap_or(error),
-        _ => error,
-    })?;
+    let ask = async |apply| {
+        let asked =
+            session.client()?.handshake(&HandshakeRequest { apply, ..request.clone() }).await;
+        asked.map_err(|error| match error.code {
+            Code::Usage | Code::NotFound => peer_file::error(&args.peer).unwrap_or(error),
+            _ => error,
+        })
+    };
+    let Some(mut change) = args.plan.carry_out(session, ask).await? else { return Ok(OK) };
+
     let (name, id) = (change.peer.label(), change.peer.node_id.to_string());
     let shown = session.client()?.trust_show(&id).await?;
     let before = entries.into_iter().find(|entry| entry.peer.node_id == change.peer.node_id);
@@ -174,19 +188,6 @@ pub(crate) async fn handshake(session: &Session, args: &HandshakeArgs) -> Outcom
     let mut needs_more = change.state == TrustState::Mutual
         && !grants(&shown, &allow, change.changed && !is_new_grant);
     fleet::explain(session, &change, if is_new_grant { "handshake" } else { "approve" });
-    if allow.is_empty()
-        && args.offer.is_none()
-        && ours_before.is_some_and(|s| matches!(&*s.kind, "revoke" | "reject"))
-    {
-        let services = shown.entry.ours.as_ref().and_then(|ours| ours.services.as_deref());
-        session.out.advise(&format!(
-            "warning: you had rejected or revoked trust in {name}; this offers it again (allowed: \
-             {}). To limit it: {HOMING} {} {name} {} SERVICE",
-            words::scope(services),
-            if change.state == TrustState::Mutual { "approve" } else { "handshake" },
-            if change.state == TrustState::Mutual { "--allow" } else { "--offer" }
-        ));
-    }
     if !change.delivered {
         explain_undelivered(session, args, &name, &id).await;
     }
@@ -400,9 +401,14 @@ pub(crate) async fn approve(session: &Session, args: &ApproveArgs) -> Outcome {
             beyond_policy: args.beyond_policy,
             limits: limits.clone(),
             terms: args.terms.clone(),
+            apply: Apply::default(),
         };
         shown.bind(session.client()?, &mut request).await?;
-        let change = session.client()?.approve(&request).await?;
+        let approve = async |apply| {
+            session.client()?.approve(&ApproveRequest { apply, ..request.clone() }).await
+        };
+        let Some(change) = args.plan.carry_out(session, approve).await? else { continue };
+
         let entry = session.client()?.trust_show(&change.peer.node_id.to_string()).await?.entry;
         let allowed = may_use_here(&entry);
         print_change(session, &change, |c| {
@@ -431,17 +437,24 @@ pub(crate) async fn approve(session: &Session, args: &ApproveArgs) -> Outcome {
 }
 
 pub(crate) async fn reject(session: &Session, args: &RejectArgs) -> Outcome {
-    let change = session.client()?.reject(&args.peer).await?;
+    let reject = async |apply| {
+        session.client()?.reject(&PeerRequest { peer: args.peer.clone(), apply }).await
+    };
+    let Some(change) = args.plan.carry_out(session, reject).await? else { return Ok(OK) };
     print_change(session, &change, |c| format!("rejected the request from {}", c.peer.label()));
     fleet::explain_exclusion(session, &change);
     Ok(OK)
 }
 
 pub(crate) async fn revoke(session: &Session, args: &RevokeArgs) -> Outcome {
-    if !args.yes {
+    if !args.plan.yes && !args.plan.dry_run {
         super::prompt::confirm(&format!("revoke trust in {} and close its streams?", args.peer))?;
     }
-    let change = session.client()?.revoke(&args.peer).await?;
+    let revoke = async |apply| {
+        session.client()?.revoke(&PeerRequest { peer: args.peer.clone(), apply }).await
+    };
+    let Some(change) = args.plan.carry_out(session, revoke).await? else { return Ok(OK) };
+
     // The name of a peer that was given by its ID may have passed to another key.
     let label = change.peer.label();
     let label = if label == args.peer { label } else { fleet::with_id(&change.peer) };
@@ -456,6 +469,7 @@ fn print_change(session: &Session, change: &TrustChange, text: impl Fn(&TrustCha
     let mut lines = vec![format!("{mark} {}", text(change))];
     lines.extend(Opening::lines(change.opens.as_deref(), &change.peer.label()));
     session.out.result(change, names, || lines.join("\n") + "\n");
+    plan::remark(session, change.plan.as_ref());
 }
 
 async fn list(session: &Session) -> Outcome {

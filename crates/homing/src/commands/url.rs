@@ -4,6 +4,7 @@ use std::io::IsTerminal;
 
 use clap::Args;
 use homing_api::agent::ServedGateway;
+use homing_api::places::PeerService;
 use homing_api::streams::Protocol;
 use homing_api::{ApiError, Code, HOMING};
 use homing_gateway::{Peer, Target};
@@ -15,7 +16,6 @@ use serde::Serialize;
 
 use super::Outcome;
 use crate::output;
-use crate::pipes::address::PeerService;
 use crate::session::Session;
 
 /// The default service.

@@ -4,7 +4,9 @@ use std::time::Duration;
 
 use clap::Subcommand;
 use homing_api::documents::PeerStatus;
+use homing_api::explain::{ExplainRequest, ExplainedStep, StepState};
 use homing_api::peers::{PathKind, PeerSummary};
+use homing_api::places::PeerService;
 use homing_api::trust::TrustState;
 use homing_api::{ApiError, Code, HOMING};
 use homing_mcp_client::tunnel::is_outage;
@@ -20,9 +22,11 @@ use crate::session::Session;
 
 const TIMEOUT_DEFAULT: Duration = Duration::from_secs(60);
 const DIAL_TIMEOUT: Duration = Duration::from_secs(1);
+/// Each look at a service asks its host.
+const SERVICE_INTERVAL: Duration = Duration::from_millis(250);
 const POLL_INTERVAL: Duration = Duration::from_millis(50);
 
-/// Wait for a connection, an approval or a direct path
+/// Wait for a connection, an approval, a direct path or a service
 #[derive(Debug, Subcommand)]
 #[command(after_help = help_text!("wait"))]
 pub(crate) enum Condition {
@@ -43,6 +47,13 @@ pub(crate) enum Condition {
     Direct {
         /// Name, address or node ID, or tag:TAG for any member with that tag
         peer: String,
+    },
+    /// Wait until this agent may call a service, and its server is up
+    #[command(after_help = help_text!("wait-service"))]
+    Service {
+        /// PEER/SERVICE or tag:TAG/SERVICE, or only SERVICE for one of this agent
+        #[arg(value_name = "PEER/SERVICE")]
+        service: String,
     },
 }
 
@@ -71,6 +82,7 @@ pub(crate) async fn run(session: &Session, command: &Condition) -> Outcome {
             member = path(session, peer, &[PathKind::Direct, PathKind::Relay]).await?;
         }
         Condition::Direct { peer } => member = path(session, peer, &[PathKind::Direct]).await?,
+        Condition::Service { service } => service_is_up(session, service).await?,
     }
     let waited = WaitResult {
         schema: "homing.wait/v1",
@@ -79,6 +91,33 @@ pub(crate) async fn run(session: &Session, command: &Condition) -> Outcome {
         member,
     };
     session.finish(&waited, Vec::new, String::new)
+}
+
+/// Waits until `explain` finds nothing in the way of a call. The server itself gets no call.
+async fn service_is_up(session: &Session, text: &str) -> Result<(), ApiError> {
+    let PeerService { peer, service } = match text.contains('/') {
+        true => PeerService::of(text, None, None)?,
+        false => PeerService::of("self", None, Some(text))?,
+    };
+    let request = ExplainRequest::new("self", &peer, service.as_str());
+    let deadline = Instant::now() + session.timeout.unwrap_or(TIMEOUT_DEFAULT);
+
+    loop {
+        let steps = session.client()?.explain(&request).await?.steps;
+        // Only a call can tell of evidence, and of a server on another host without a health path.
+        let is_in_the_way = |step: &&ExplainedStep| match step.state {
+            StepState::Ok => false,
+            StepState::Failed => true,
+            StepState::Unknown => ["path", "service"].contains(&step.step.as_str()),
+        };
+        let Some(obstacle) = steps.iter().find(is_in_the_way) else { return Ok(()) };
+        if Instant::now() >= deadline {
+            return Err(ApiError::new(Code::Timeout, format!("{text} is not ready yet"))
+                .why(&obstacle.detail)
+                .hint(format!("{HOMING} explain {peer}/{service}")));
+        }
+        tokio::time::sleep(SERVICE_INTERVAL).await;
+    }
 }
 
 async fn self_online(session: &Session) -> Result<(), ApiError> {

@@ -5,13 +5,12 @@ use std::time::Duration;
 
 use homing_api::client::{RawStream, SocketStream, percent_encode};
 use homing_api::operations::CONNECT;
+use homing_api::places::PeerService;
 use homing_api::trust::TrustState;
 use homing_api::{ApiError, Client, Code};
 use homing_streams::forward::{Reports, expect_bytes};
 use tokio::io::AsyncReadExt;
 use tokio::time::{Instant, timeout};
-
-use super::address::PeerService;
 
 const RETRY_DELAY: Duration = Duration::from_millis(200);
 /// How long a reconnect waits for a silent peer. The daemon needs 5 s to detect a dead connection.

@@ -11,6 +11,7 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
 use homing_api::client::RawStream;
+use homing_api::places::Host;
 use homing_api::{ApiError, Code};
 use parking_lot::Mutex;
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
@@ -18,7 +19,6 @@ use tokio::net::UdpSocket;
 use tokio::sync::Notify;
 use tokio::time::Instant;
 
-use super::address::Host;
 use super::dial::{Dialer, Preamble, is_transient};
 use crate::output;
 
@@ -99,7 +99,7 @@ pub(crate) async fn forward(socket: UdpSocket, dialler: Dialer, timeout: Duratio
 
 /// Relays one stream's datagrams to and from a local UDP server.
 pub(crate) async fn serve(mut stream: RawStream, to: &Host) -> Result<(), ApiError> {
-    let socket = to.connect_udp().await.map_err(|e| {
+    let socket = super::address::connect_udp(to).await.map_err(|e| {
         ApiError::new(Code::StreamBroken, format!("cannot reach udp:{to}")).why(e.to_string())
     })?;
     let written = stream.io.write_all(&PREAMBLE.bytes).await;

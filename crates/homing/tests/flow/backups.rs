@@ -189,7 +189,7 @@ fn a_working_key_is_due_after_an_issue_and_its_root_stays_offline() {
     home.start(&["--listen", "127.0.0.1:0"]);
     assert_eq!(reminder(&home), None);
     let old = back_up(&home, &disk, "old");
-    home.json(&vault.key(&["issue"]));
+    home.json(&vault.key(&["issue", "--renew"]));
     assert!(reminder(&home).is_some());
     assert_eq!(actions(&home.json(&["key", "restore", &old])), ["kept"]);
     home.json(&["key", "backup", &old]);

@@ -183,8 +183,7 @@ fn the_environment_and_the_file_declare_services_too() {
     assert_eq!(sources(&home), ["site:file"]);
 
     home.variables.push(("HOMING_EXPOSE", "cut=-- cut -d, -f1; web=9".into()));
-    assert_eq!(home.failure(&["up"])["exit"], 8);
-    expect_said(&home, &["restart"], "removed site, which came from config.toml");
+    expect_said(&home, &["up"], "removed site, which came from config.toml");
     home.variables.clear();
     home.json(&["up", "--expose", "db=9"]);
     expect_said(&home, &["expose", "rm", "web"], "takes web from HOMING_EXPOSE");

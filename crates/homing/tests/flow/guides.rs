@@ -192,6 +192,12 @@ impl Step {
 
     /// Returns what the command says once it is ready, if it is left running.
     fn ready_text(&self) -> Option<&'static str> {
+        if ["homing forward --save", "homing forward rm"]
+            .iter()
+            .any(|it| self.command.starts_with(it))
+        {
+            return None;
+        }
         let known = LEFT_RUNNING.iter().find(|(start, _)| self.command.starts_with(start));
         known.map(|(_, text)| *text).or(self.command.ends_with('&').then_some(""))
     }

@@ -138,7 +138,8 @@ async fn a_protected_home_is_read_back_and_its_backups_give_the_same_addresses()
     };
     let before = generation(home.json(&["key", "show"]));
     let (root, age_key) = (file("root.age"), file("age-key.txt"));
-    let issued = home.json(&["key", "issue", "--root", &root, "--age-identity", &age_key]);
+    let issued =
+        home.json(&["key", "issue", "--renew", "--root", &root, "--age-identity", &age_key]);
     assert!(generation(issued) > before);
     let (secret, key) = (file("owner.secret"), file("worker-3.json"));
     let labelled = home.json(&["key", "issue", "worker-3", "--root", &secret, "-o", &key]);

@@ -55,11 +55,9 @@ fn a_lasting_home_keeps_its_files_and_forgets_its_owner() {
     let (_owner, pid) = program();
     assert_eq!(home.failure(&["up", "--stop-with", &pid, "--temporary"])["code"], "already_exists");
     assert_eq!(up(&home, &[])["info"]["node_id"], key);
-    for flags in [&["up", "--stop-with", &pid][..], &["up", "--ephemeral"]] {
-        let error = home.failure(flags);
-        assert_eq!(error["message"], "the daemon is running with different settings", "{error}");
-        assert!(!error["hint"].as_str().unwrap().contains("restart --stop-with"), "{error}");
-    }
+    let error = home.failure(&["up", "--stop-with", &pid]);
+    assert_eq!(error["message"], "the daemon is running with different settings", "{error}");
+    assert!(!error["hint"].as_str().unwrap().contains("restart --stop-with"), "{error}");
     let install = ["service", "install", "--print", "--stop-with", &pid];
     assert_eq!(home.failure(&install)["code"], "usage");
 }

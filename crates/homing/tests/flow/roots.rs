@@ -181,7 +181,7 @@ fn age_opens_a_backup_with_its_passphrase_or_as_any_recipient() {
     twin.json(&vault.protect(&[&own, &other]));
     assert_eq!(run("age", &["-d", "-i", &second, &vault.backup]), root);
     run("age", &[&own, "-o", &vault.backup, &plain]);
-    twin.json(&vault.key(&["issue"]));
+    twin.json(&vault.key(&["issue", "--renew"]));
 }
 
 #[test]

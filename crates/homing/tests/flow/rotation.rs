@@ -77,7 +77,7 @@ fn after_a_loss_the_owner_chooses_from_what_peers_return() {
     drop(lost);
 
     let mut a = Home::new();
-    a.json(&vault.key(&["issue"]));
+    a.json(&vault.key(&["issue", "--renew"]));
     a.start(&flags("a", &url, &[]));
     until_waiting(&a, 2, 1);
     let list = a.run(&["key", "confirm"]).stdout;
@@ -107,7 +107,7 @@ fn after_a_loss_the_owner_chooses_from_what_peers_return() {
     );
     drop(a);
     let mut a = Home::new();
-    a.json(&vault.key(&["issue", "--epoch", &epoch]));
+    a.json(&vault.key(&["issue", "--renew", "--epoch", &epoch]));
     a.start(&flags("a", &url, &[]));
     a.until_json(&["key", "confirm"], |key| key["fleets"][0].is_object());
     a.json(&["fleet", "leave", "research"]);
@@ -126,7 +126,7 @@ fn a_missed_theft_is_saved_although_nobody_asks_about_the_key() {
     drop(lost);
 
     let mut a = Home::new();
-    a.json(&vault.key(&["issue"]));
+    a.json(&vault.key(&["issue", "--renew"]));
     // No command may reach this run, because reading the key's health also saves the epoch.
     a.spawn(&[&["daemon", "run"], &flags("a", &url, &[])[..]].concat());
     until("the epoch is saved", || a.path("key-epoch").exists());
@@ -357,7 +357,7 @@ mod timed {
             let key = if round == 0 {
                 a.until_ok(&vault.protect(&[]))
             } else {
-                a.json(&vault.key(&["issue"]))
+                a.json(&vault.key(&["issue", "--renew"]))
             };
             assert!(key["restart_needed"] == true && health(&a, "key_not_in_use").is_some());
             assert!(a.run(&["key", "confirm"]).stderr.contains("still uses the old key"));

@@ -86,8 +86,6 @@ fn hints_for_a_second_agent_name_its_home() {
     let (first, second) = (on_loopback(), on_loopback());
     first.follow_hint(&first.failure(&["status", "--home", second.dir().to_str().unwrap()]));
     assert_eq!(first.failure(&["status"])["code"], "daemon_not_running");
-    let conflict = second.failure(&["up", "--hostname", "third"]);
-    assert!(conflict["hint"].as_str().unwrap().contains("--home DIR"), "{conflict}");
 
     let home = second.dir().to_str().unwrap();
     for (command, hint) in [

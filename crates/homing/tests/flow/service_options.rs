@@ -86,7 +86,8 @@ fn a_conflict_names_what_differs_and_replace_changes_it() {
     let other = ["expose", "2", "--name", "web", "--sticky"];
     assert_eq!(home.failure(&other)["why"], "it differs in the target, --sticky, --tcp");
     let exposed = home.json(&[&other[..], &["--replace"]].concat());
-    assert_eq!(exposed["replaced"], json!(["the target", "--sticky", "--tcp"]));
+    assert_eq!(exposed["replaced"], json!(["the target", "--sticky"]));
+    assert_eq!(exposed["service"]["mode"], "tcp");
     assert_eq!(exposed["service"]["require"], "tpm");
 
     // A change that cannot be saved brings the old service back.

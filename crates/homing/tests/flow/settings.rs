@@ -54,7 +54,7 @@ fn saved_flags_can_be_changed_and_undone() {
     home.json(&["config", "set", "name", "from-file"]);
     up(&home, &["--hostname", "one", "--set", "dht.enabled=false", "--set", "dht.k=7"]);
     assert!(home.run(&["up"]).stderr.contains("overrides name in config.toml"));
-    home.follow_hint(&home.failure(&["up", "--hostname", "two"]));
+    home.json(&["up", "--hostname", "two"]);
     home.follow_hint(&home.failure(&["dht", "stats"]));
     home.json(&["dht", "stats"]);
     assert_eq!(home.failure(&["restart", "--set", "dht.k=1"])["code"], "config_invalid");

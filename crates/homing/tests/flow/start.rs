@@ -28,20 +28,22 @@ fn start_is_idempotent_and_stop_too() {
 }
 
 #[test]
-fn flags_that_differ_from_the_running_daemon_are_a_conflict() {
+fn a_dry_run_names_the_flags_that_differ_from_the_running_daemon() {
     let home = Home::new();
     home.json(&["up", "--hostname", "one", "--listen", "127.0.0.1:0"]);
-    let error = home.failure(&["up", "--hostname", "two"]);
-    assert_eq!((&error["code"], &error["exit"]), (&"already_exists".into(), &8.into()));
-    assert_eq!(error["why"], "its name is one, not two");
-    let error = home.failure(&["up", "--set", "dht.enabled=false"]);
-    assert_eq!(error["why"], "its dht.enabled is true, not false");
-    assert_eq!(home.json(&["up", "--set", "dht.k=20"])["changed"], false);
-    let error = home.failure(&["up", "--listen", "127.0.0.1:49999"]);
-    assert_eq!(error["why"], "its listen is 127.0.0.1:0, not 127.0.0.1:49999");
-    assert_eq!(home.json(&["up", "--listen", "127.0.0.1:0"])["changed"], false);
-    let error = home.failure(&["up", "--tun"]);
-    assert_eq!(error["why"], "its tun.enabled is false, not true");
+    for (flag, reason) in [
+        ("--hostname=two", "its name is one, not two"),
+        ("--set=dht.enabled=false", "its dht.enabled is true, not false"),
+        ("--listen=127.0.0.1:49999", "its listen is 127.0.0.1:0, not 127.0.0.1:49999"),
+        ("--tun", "its tun.enabled is false, not true"),
+    ] {
+        let plan = home.json(&["up", flag, "--dry-run"]);
+        assert_eq!(plan["changes"][0], format!("restart the daemon, because {reason}"));
+    }
+    for flag in ["--set=dht.k=20", "--listen=127.0.0.1:0"] {
+        assert_eq!(home.json(&["up", flag])["changed"], false);
+    }
+
     let error = home.failure(&["up", "--set", "dht.enbled=false"]);
     assert!(error["message"].as_str().unwrap().contains("did you mean dht.enabled?"), "{error}");
     assert_eq!(home.failure(&["daemon", "run"])["code"], "already_exists");

@@ -91,6 +91,7 @@ __all__ = [
     "FleetServices",
     "FleetStanding",
     "FollowReady",
+    "Forwards",
     "Found",
     "FoundAgent",
     "GossipReconciliations",
@@ -145,6 +146,7 @@ __all__ = [
     "PeerSummary",
     "Pending",
     "PendingRequest",
+    "Plan",
     "PlanRequest",
     "PlanRun",
     "PolicyRule",
@@ -169,6 +171,7 @@ __all__ = [
     "RequestTerms",
     "Resolution",
     "Retirement",
+    "SavedForward",
     "Sent",
     "ServedGateway",
     "ServedRegistry",
@@ -1245,6 +1248,8 @@ class Done(Model):
     schema = "homing.done/v1"
     changed: bool
     """Whether anything changed."""
+    plan: Plan | None = None
+    """What the request does, or would do in a dry run."""
 
 
 @dataclasses.dataclass(frozen=True, kw_only=True)
@@ -1267,6 +1272,10 @@ class DrainStatus(Model):
     """The configured grace period, `drain.grace`."""
     work: list[Work]
     """Up to 100 pieces of the work that is unfinished or was cut."""
+    idle: int
+    """The open connections without a running request that a stop closes, such as a database's."""
+    idle_connections: list[Work]
+    """Up to 100 of them."""
     undelivered: int
     """The messages that were left in the outbox when the daemon stopped."""
     undelivered_to: list[PeerSummary]
@@ -1329,6 +1338,8 @@ class Exposed(Model):
     """Remarks for people on the secrets that a directory hides. It may hide more."""
     service: ServiceView
     """The service."""
+    plan: Plan | None = None
+    """What the request does, or would do in a dry run."""
 
 
 @dataclasses.dataclass(frozen=True, kw_only=True)
@@ -1350,6 +1361,8 @@ class ExtendedInvitation(Model):
     """How many agents can join; `None` means any number."""
     ephemeral: bool
     """Whether all new members are ephemeral."""
+    label: str | None = None
+    """The name that its signer has given it."""
     lasting: bool
     """Whether `expires` only ends joining, and confirmed members stay until they are removed."""
     token: str | None = dataclasses.field(default=None, repr=False)
@@ -1434,6 +1447,10 @@ class Fleet(Model):
     opens: list[Opening] | None = None
     """What members can reach here. Only joining or creating a fleet reports it, and only once
     the policy is known."""
+    changed: bool | None = None
+    """Whether this request changed anything. Only joining or creating a fleet reports it."""
+    plan: Plan | None = None
+    """What the request does, or would do in a dry run."""
 
 
 @dataclasses.dataclass(frozen=True, kw_only=True)
@@ -1455,6 +1472,8 @@ class FleetChange(Model):
     """The number of other nodes that have confirmed the change so far."""
     update: str
     """Everything that the fleet has signed; `POST /v1/fleets/apply` accepts it on any member."""
+    plan: Plan | None = None
+    """What the request does, or would do in a dry run."""
 
 
 @dataclasses.dataclass(frozen=True, kw_only=True)
@@ -1650,6 +1669,8 @@ class FleetOffer(Model):
     """Whether this request changed anything."""
     opens: list[Opening] | None = None
     """What members can reach here; `None` until this agent has a membership and the policy."""
+    plan: Plan | None = None
+    """What the request does, or would do in a dry run."""
 
 
 @dataclasses.dataclass(frozen=True, kw_only=True)
@@ -1667,6 +1688,8 @@ class FleetPolicy(Model):
     """The rules, in order."""
     text: str
     """The policy as TOML."""
+    basis: str
+    """Identifies this policy. A request that names it replaces no other."""
 
 
 @dataclasses.dataclass(frozen=True, kw_only=True)
@@ -1684,6 +1707,8 @@ class FleetPreview(Model):
     """Likely mistakes and side effects, one sentence each."""
     notes: list[str]
     """Limits of the change's effect."""
+    plan: Plan | None = None
+    """What the request does, or would do in a dry run."""
 
 
 @dataclasses.dataclass(frozen=True, kw_only=True)
@@ -1779,6 +1804,15 @@ class FollowReady(Model):
     """The first event of a message stream; no later message is missed."""
 
     schema = "homing.follow_ready/v1"
+
+
+@dataclasses.dataclass(frozen=True, kw_only=True)
+class Forwards(Model):
+    """The response to `GET /v1/forwards`."""
+
+    schema = "homing.forwards/v1"
+    forwards: list[SavedForward]
+    """The forwards, sorted by their local address."""
 
 
 @dataclasses.dataclass(frozen=True, kw_only=True)
@@ -2083,6 +2117,8 @@ class InvitationStatus(Model):
     """How many agents can join; `None` means any number."""
     ephemeral: bool
     """Whether all new members are ephemeral."""
+    label: str | None = None
+    """The name that its signer has given it."""
     revoked: bool
     """Whether it was revoked."""
     used: int | None = None
@@ -2103,7 +2139,10 @@ class Invited(Model):
 
     schema = "homing.fleet_invitation/v1"
     token: str = dataclasses.field(repr=False)
-    """The secret to pass to `homing up --join`. It is not stored."""
+    """The secret to pass to `homing up --join`. It is not stored. It is empty in a dry run,
+    unless the invitation exists."""
+    changed: bool
+    """Whether this request changed anything."""
     fleet: str
     """The fleet's name."""
     id: str
@@ -2118,10 +2157,14 @@ class Invited(Model):
     """How many agents can join; `None` means any number."""
     ephemeral: bool
     """Whether all new members are ephemeral."""
+    label: str | None = None
+    """The name that its signer has given it."""
     lasting: bool = False
     """Whether `expires` only ends joining, and confirmed members stay until they are removed."""
     added_relays: list[str] = dataclasses.field(default_factory=list)
     """The relays that this invitation has added to the fleet's list."""
+    plan: Plan | None = None
+    """What the request does, or would do in a dry run."""
 
 
 @dataclasses.dataclass(frozen=True, kw_only=True)
@@ -2386,9 +2429,12 @@ class NewShare(Model):
 
     schema = "homing.new_share/v1"
     line: str
-    """The line for the borrower to run. It is a secret, works once, and is not shown again."""
+    """The line for the borrower to run. It is a secret, works once, and is not shown again. It
+    is empty in a dry run."""
     share: Share
     """What it lends."""
+    plan: Plan | None = None
+    """What the request does, or would do in a dry run."""
 
 
 @dataclasses.dataclass(frozen=True, kw_only=True)
@@ -2658,6 +2704,8 @@ class PendingRequest(Model):
     """When the request was made, by the peer's clock."""
     seen_before: bool
     """Whether there was an earlier request or trust relationship."""
+    was_refused: bool
+    """Whether this agent has rejected it, or revoked trust in it, before."""
     opens: list[Opening] | None = None
     """What an approval without options would let the peer reach here."""
     fleet: FleetStanding | None = None
@@ -2674,6 +2722,37 @@ class PendingRequest(Model):
     """Whether the peer's statement waits for its owner's confirmation."""
     terms: RequestTerms | None = None
     """What approving the peer's request would grant; absent unless one is pending."""
+    basis: str | None = None
+    """Identifies what both sides have signed. A change that names it fails if that has moved
+    on."""
+
+
+@dataclasses.dataclass(frozen=True, kw_only=True)
+class Plan(Model):
+    """What a change does. Its lists hold phrases for people."""
+
+    schema = "homing.plan/v1"
+    changed: bool
+    """Whether anything differs from the present state."""
+    changes: list[str]
+    """What changes."""
+    gains: list[str]
+    """Who gains which access."""
+    losses: list[str]
+    """Who loses which access."""
+    cuts: list[str]
+    """What is in use, and is cut off or deleted."""
+    undoes: list[str]
+    """The earlier changes that it takes back, which needs `force`."""
+    warnings: list[str]
+    """Likely mistakes and side effects."""
+    notes: list[str]
+    """Limits of the change's effect."""
+    needs_review: bool
+    """Whether it does more than a person may expect, so that one should be asked if there is
+    one."""
+    basis: str
+    """Identifies the state that the plan rests on."""
 
 
 @dataclasses.dataclass(frozen=True, kw_only=True)
@@ -3086,6 +3165,20 @@ class Retirement(Model):
 
 
 @dataclasses.dataclass(frozen=True, kw_only=True)
+class SavedForward(Model):
+    """One forward that the daemon runs."""
+
+    local: str
+    """Where the daemon listens."""
+    to: str
+    """Where each connection goes."""
+    source: ServiceSource
+    """How it got into the list."""
+    error: ApiError | None = None
+    """Why the daemon is not listening. It keeps trying."""
+
+
+@dataclasses.dataclass(frozen=True, kw_only=True)
 class Sent(Model):
     """Confirms that a message is stored durably in the outbox."""
 
@@ -3263,6 +3356,11 @@ class ServiceView(Model):
     tasks from before a move."""
     card_path: str | None = None
     """The path and query of the server's A2A card, with which the well-known path is answered."""
+    health_path: str | None = None
+    """A path of the server, such as `/healthz`. The service is down unless `GET` succeeds
+    there."""
+    peer_timeout_s: int | None = None
+    """The seconds after which either end closes a stream whose other host is silent, 2 to 120."""
     header_file: str | None = None
     """The absolute path of a file with `Name: value` lines, which are added to each request."""
     allow_plain_http: bool = False
@@ -3351,6 +3449,8 @@ class Shares(Model):
     """This agent's services."""
     borrowed: list[Share]
     """The peers' services that this agent may use."""
+    plan: Plan | None = None
+    """What the request does, or would do in a dry run."""
 
 
 @dataclasses.dataclass(frozen=True, kw_only=True)
@@ -3699,6 +3799,11 @@ class TrustChange(Model):
     """Whether the peer's statement waits for its owner's confirmation."""
     terms: RequestTerms | None = None
     """What approving the peer's request would grant; absent unless one is pending."""
+    basis: str | None = None
+    """Identifies what both sides have signed. A change that names it fails if that has moved
+    on."""
+    plan: Plan | None = None
+    """What the request does, or would do in a dry run."""
 
 
 @dataclasses.dataclass(frozen=True, kw_only=True)
@@ -3731,6 +3836,9 @@ class TrustEntry(Model):
     """Whether the peer's statement waits for its owner's confirmation."""
     terms: RequestTerms | None = None
     """What approving the peer's request would grant; absent unless one is pending."""
+    basis: str | None = None
+    """Identifies what both sides have signed. A change that names it fails if that has moved
+    on."""
 
 
 @dataclasses.dataclass(frozen=True, kw_only=True)
@@ -3787,6 +3895,9 @@ class TrustShow(Model):
     """Whether the peer's statement waits for its owner's confirmation."""
     terms: RequestTerms | None = None
     """What approving the peer's request would grant; absent unless one is pending."""
+    basis: str | None = None
+    """Identifies what both sides have signed. A change that names it fails if that has moved
+    on."""
 
 
 @dataclasses.dataclass(frozen=True, kw_only=True)
@@ -3873,7 +3984,8 @@ class Work(Model):
     """A request, question or task that a stop cuts."""
 
     kind: str
-    """What it is: `request`, `question`, `task`, or `stream` if its bytes are not read."""
+    """What it is: `request`, `question`, `task`, `stream` if its bytes are not read, or an
+    idle `connection`."""
     outgoing: bool
     """Whether this agent is the caller."""
     peer: str | None = None

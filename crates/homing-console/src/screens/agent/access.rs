@@ -3,13 +3,14 @@
 use homing_api::client::with_query;
 use homing_api::documents::{AgentDetails, FleetMember, PeerStatus, PolicyVerdict, TrustList};
 use homing_api::exposures::NOT_HTTP_PORTS;
+use homing_api::fleets::Fleet;
 use homing_api::operations as op;
 use homing_api::trust::TrustState;
+use homing_types::Name;
 use homing_types::{NodeId, Service};
 use maud::{Html, html};
 use serde_json::json;
 
-use crate::actions::access_id;
 use crate::backend::parse;
 use crate::screens::requests;
 use crate::ui::format::{self, untrusted};
@@ -130,14 +131,16 @@ pub(super) fn grants(
     agent: &AgentDetails,
     caller: &str,
     verdicts: &Verdicts,
+    fleets: &[Fleet],
 ) -> Html {
+    let can_sign = |name: &&Name| fleets.iter().any(|it| it.name == **name && it.can_sign);
     let PeerStatus { peer, trust, .. } = &agent.status;
     let (id, name) = (peer.node_id.to_string(), peer.label());
     let values = [("peer", id.as_str()), ("name", name.as_str())];
     let entry = list.entries.iter().find(|entry| entry.peer.node_id == peer.node_id);
     // A revocation is right whatever has changed, so only the other forms are bound to the page.
-    let access = access_id(trust);
-    let bound = [values[0], values[1], ("access", access.as_str())];
+    let basis = entry.and_then(|entry| entry.standing.basis.as_deref()).unwrap_or_default();
+    let bound = [values[0], values[1], ("basis", basis)];
     html! {
         p.inline {
             @if agent.fleets.is_empty() || trust.state != TrustState::None { (peers::trust(trust.state)) }
@@ -177,7 +180,7 @@ pub(super) fn grants(
             ))
         }
         @if !agent.fleets.is_empty() { (offered(visit, caller, verdicts)) }
-        @for fleet in agent.fleets.iter().filter(|_| visit.is_admin()) {
+        @for fleet in agent.fleets.iter().filter(|name| visit.is_admin() && can_sign(name)) {
             @let link = with_query("/fleet/remove", &[("fleet", Some(fleet.as_str())), ("id", Some(id.as_str()))]);
             p { a.button href=(link) { "Remove from " (fleet) "…" } }
         }

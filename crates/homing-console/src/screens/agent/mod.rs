@@ -4,6 +4,7 @@ mod access;
 
 use homing_api::documents::{AgentDetails, FleetMember, PeerStatus};
 use homing_api::events::Event;
+use homing_api::fleets::FleetList;
 use homing_api::peers::{PathKind, Presence};
 use homing_api::{ApiError, Stamp, operations as op, words};
 use maud::{Html, html};
@@ -36,6 +37,7 @@ pub(super) async fn render(visit: &Visit, peer: &str) -> Result<Screen, ApiError
         Presence::of(Some(&agent.status.path), online, agent.status.trust.state)
     });
     let members = all().count();
+    let fleets = visit.fetch::<FleetList>(op::FLEETS).await?.fleets;
     let verdicts = access::Verdicts::load(visit, &agent, members).await;
     let trust_list = visit.fetch(op::TRUST).await?;
     let name = access::name(&trust_list, &agent, member);
@@ -55,7 +57,7 @@ pub(super) async fn render(visit: &Visit, peer: &str) -> Result<Screen, ApiError
             div.stack {
                 @for member in &memberships { (membership(member)) }
                 (card("Services", access::services(visit, &agent, &name, &verdicts)))
-                (card("Access", access::grants(visit, &trust_list, &agent, &name, &verdicts)))
+                (card("Access", access::grants(visit, &trust_list, &agent, &name, &verdicts, &fleets)))
                 (attestation::of_peer(visit, id))
                 @if let Some(document) = &agent.card { (card("Agent card", agent_card(document))) }
             }

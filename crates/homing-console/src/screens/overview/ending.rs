@@ -35,7 +35,7 @@ pub(super) async fn load(visit: &Visit, directory: &Directory) -> Vec<Ending> {
         items.extend(end.map(|at| Ending { at, kind: "Grant", name: peers::link(&entry.peer) }));
     }
     // The list fails while it is empty and the keepers cannot be asked.
-    let list = visit.fetch::<ReferenceList>(op::REFERENCES).await;
+    let list = visit.fetch::<ReferenceList>(op::REFERENCES_KNOWN).await;
     for reference in list.map_or_default(|it| it.references) {
         if matches!(reference.state, ReferenceState::Expiring | ReferenceState::Expired) {
             let at = Stamp(Stamp::now().0.after(Duration::from_secs(reference.remaining_s)));

@@ -27,7 +27,7 @@ const WITNESS = { purpose: "audit cosigner", type: 4, name: /^homing\.witness\/(
 const FACTS = {
   1: ["record", "sequence", "old", "new", "record", "withdrawn"],
   2: ["reference", "subject", "sequence", "previous", "value"],
-  3: ["trust", "subject", "from", "to"],
+  3: ["trust", "subject", "from", "to", "ours", "theirs", "limits", "services"],
   4: ["key", "event", "subject", "key"],
   5: ["evidence", "subject", "evidence", "digest", "verdict"],
   6: ["role", "subject", "on"],

@@ -272,6 +272,7 @@ fn peer_of(command: &Command) -> &PeerRef {
         | Command::Send { peer, .. }
         | Command::Alias { peer: Some(peer), .. } => peer,
         Command::BeyondPolicy(handshake)
+        | Command::DryRun(handshake)
         | Command::Limited(_, handshake)
         | Command::Offering(_, handshake) => peer_of(handshake),
         _ => unreachable!("only commands with a peer are routed here"),

@@ -16,6 +16,22 @@ use crate::trust::access::{scope_of, services_of, union};
 use crate::trust::state::{is_consent, is_exception, is_reset};
 use crate::trust::{Pair, Terms, renewal, request};
 
+/// The statement that a command has decided to sign.
+struct Step {
+    peer: NodeId,
+    terms: Terms,
+    /// Whether it takes something away, so that the earlier grant must never be restored.
+    restricts: bool,
+    /// The services whose streams may stay open, if others are to be closed.
+    confines: Option<Scope>,
+}
+
+impl Step {
+    fn giving(peer: NodeId, terms: Terms) -> Self {
+        Self { peer, terms, restricts: false, confines: None }
+    }
+}
+
 impl Context<'_, Statements> {
     pub(super) fn handshake(
         &mut self,
@@ -48,7 +64,7 @@ impl Context<'_, Statements> {
             }
             let more = scope.filter(|more| !self.may_use(peer, more));
             return match pair.zip(more).and_then(|(pair, more)| pair.request_more(now, more)) {
-                Some(terms) => self.give(peer, Terms { reason, ..terms }),
+                Some(terms) => self.enact(Step::giving(peer, Terms { reason, ..terms }), options),
                 None => self.answer(peer, false),
             };
         }
@@ -81,7 +97,9 @@ impl Context<'_, Statements> {
                 && s.length() == lifetime
         });
         if state == TrustState::Requested && is_repeated {
-            self.repeat_request(peer);
+            if !options.is_dry_run {
+                self.repeat_request(peer);
+            }
             return self.answer(peer, false);
         }
         let terms = Terms {
@@ -96,15 +114,9 @@ impl Context<'_, Statements> {
             ..Terms::no(StatementKind::Request)
         };
         let ends_exception = ours.is_some_and(|s| s.consents(now) && is_exception(s));
-        if adds_limits || offers_less || (deference == Some(Deference::Narrow) && ends_exception) {
-            self.restrict(peer, terms).map_err(invalid)?;
-        } else {
-            self.issue(peer, terms).map_err(invalid)?;
-        }
-        if is_mutual {
-            self.output(Output::Confine { peer, scope });
-        }
-        self.answer(peer, true)
+        let restricts =
+            adds_limits || offers_less || (deference == Some(Deference::Narrow) && ends_exception);
+        self.enact(Step { peer, terms, restricts, confines: is_mutual.then_some(scope) }, options)
     }
 
     /// Returns whether this agent may already use each of the listed services of a peer.
@@ -206,34 +218,29 @@ impl Context<'_, Statements> {
         }
         let is_stricter = new_condition || adds_limits;
         let Some(old) = pair.ours.filter(|_| state == TrustState::Mutual || is_stricter) else {
-            return self.give(peer, terms);
+            return self.enact(Step::giving(peer, terms), options);
         };
         let shorter = terms.expires.is_some_and(|end| old.expires.is_none_or(|old| end < old));
-        if shorter || is_stricter || union(scope.clone(), Some(old.scope())) != scope {
-            self.restrict(peer, terms).map_err(invalid)?;
-        } else {
-            self.issue(peer, terms).map_err(invalid)?;
-        }
-        self.output(Output::Confine { peer, scope });
-        self.answer(peer, true)
+        let restricts = shorter || is_stricter || union(scope.clone(), Some(old.scope())) != scope;
+        self.enact(Step { peer, terms, restricts, confines: Some(scope) }, options)
     }
 
-    pub(crate) fn reject(&mut self, reference: &PeerRef) -> Outcome {
+    pub(crate) fn reject(&mut self, reference: &PeerRef, options: &GrantOptions) -> Outcome {
         let (now, peer) = (self.now, self.requester(reference)?);
         let trust = &self.statements.trust;
         // Declining a request for more access leaves the existing grant in force.
         let asking = trust.pair(peer).filter(|pair| pair.requested_by_peer(now).is_some());
         match (asking.and_then(|pair| pair.same_grant(now)), trust.state(now, peer)) {
-            (Some(terms), _) => self.give(peer, terms),
+            (Some(terms), _) => self.enact(Step::giving(peer, terms), options),
             (None, TrustState::Pending) => {
-                self.give(peer, self.refusal(peer, StatementKind::Reject))
+                self.enact(Step::giving(peer, self.refusal(peer, StatementKind::Reject)), options)
             }
             (None, TrustState::RejectedByUs) => self.answer(peer, false),
             _ => Err(Failure::NoRequest { what: reference.to_string() }),
         }
     }
 
-    pub(crate) fn revoke(&mut self, reference: &PeerRef) -> Outcome {
+    pub(crate) fn revoke(&mut self, reference: &PeerRef, options: &GrantOptions) -> Outcome {
         // After a move, even an unknown peer may hold a grant that it has not returned yet.
         let may_have_moved = self.settings.may_have_moved;
         let peer = match (self.subject(reference), reference) {
@@ -243,28 +250,23 @@ impl Context<'_, Statements> {
         let ours = self.statements.trust.pair(peer).and_then(|pair| pair.ours.as_ref());
         // In a fleet, any peer may turn out to be a member, even if it is not known as one now.
         let is_open = |s: &SignedStatement| is_consent(s) || s.is_share();
-        let changed = ours.map_or(self.fleets.has_joined() || may_have_moved, is_open);
-        if changed {
-            self.restrict(peer, self.refusal(peer, StatementKind::Revoke)).map_err(invalid)?;
+        if !ours.map_or(self.fleets.has_joined() || may_have_moved, is_open) {
+            return self.answer(peer, false);
         }
-        self.answer(peer, changed)
+        let terms = self.refusal(peer, StatementKind::Revoke);
+        self.enact(Step { restricts: true, ..Step::giving(peer, terms) }, options)
     }
 
     /// Cancels our statement about a peer, which leaves it with what a fleet's policy allows.
-    pub(crate) fn reset(&mut self, reference: &PeerRef) -> Outcome {
+    pub(crate) fn reset(&mut self, reference: &PeerRef, options: &GrantOptions) -> Outcome {
         let peer = self.subject(reference)?;
         let pair = self.statements.trust.pair(peer);
         let ours = pair.and_then(|p| p.ours.as_ref()).filter(|s| !is_reset(s));
         if ours.is_none() && !self.authorization.restrictions.has_lost_peer(peer) {
             return self.answer(peer, false);
         }
-        let terms = Terms::reset();
-        if ours.is_some_and(|s| is_consent(s)) {
-            self.restrict(peer, terms).map_err(invalid)?;
-        } else {
-            self.issue(peer, terms).map_err(invalid)?;
-        }
-        self.answer(peer, true)
+        let restricts = ours.is_some_and(|s| is_consent(s));
+        self.enact(Step { restricts, ..Step::giving(peer, Terms::reset()) }, options)
     }
 
     fn refusal(&self, peer: NodeId, kind: StatementKind) -> Terms {
@@ -285,8 +287,21 @@ impl Context<'_, Statements> {
         })
     }
 
-    fn give(&mut self, peer: NodeId, terms: Terms) -> Outcome {
-        self.issue(peer, terms).map_err(invalid)?;
+    /// Carries out what a command has decided. Nothing else here has an effect on trust.
+    fn enact(&mut self, step: Step, options: &GrantOptions) -> Outcome {
+        let Step { peer, terms, restricts, confines } = step;
+        if options.is_dry_run {
+            return Ok(Answer::WouldSign(Box::new(self.sign(peer, terms).map_err(invalid)?)));
+        }
+
+        if restricts {
+            self.restrict(peer, terms).map_err(invalid)?;
+        } else {
+            self.issue(peer, terms).map_err(invalid)?;
+        }
+        if let Some(scope) = confines {
+            self.output(Output::Confine { peer, scope });
+        }
         self.answer(peer, true)
     }
 

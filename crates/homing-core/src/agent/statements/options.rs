@@ -14,6 +14,7 @@ pub(crate) struct GrantOptions {
     pub limits: Option<GrantLimits>,
     pub answers: Answers,
     pub offer: Option<Vec<Service>>,
+    pub is_dry_run: bool,
 }
 
 /// The requests that an approval may answer.
@@ -67,6 +68,10 @@ impl GrantOptions {
                 let (command, options) = Self::split(inner);
                 let answers = id.clone().map_or(Answers::Nothing, Answers::Only);
                 (command, Self { answers, ..options })
+            }
+            Command::DryRun(inner) => {
+                let (command, options) = Self::split(inner);
+                (command, Self { is_dry_run: true, ..options })
             }
             _ => (command, Self::default()),
         }

@@ -23,6 +23,15 @@ pub(super) const CRASH_PAUSE: Duration = Duration::from_secs(60);
 /// How long processes get to exit when they are stopped. It outlasts `SIGTERM` and `SIGKILL`.
 pub(super) const STOP_MAX: Duration = Duration::from_secs(5);
 
+/// How often a health path is asked.
+pub(super) const CHECK_INTERVAL: Duration = Duration::from_secs(5);
+/// How often it is asked after a failure.
+pub(super) const RECHECK_INTERVAL: Duration = Duration::from_secs(1);
+/// How long its answer may take.
+pub(super) const CHECK_TIMEOUT: Duration = Duration::from_secs(3);
+/// The failures in a row after which the service is down.
+pub(super) const CHECK_FAILURES_MAX: u32 = 2;
+
 /// The lines that are kept per service. The oldest is dropped.
 pub(super) const LINES_MAX: usize = 1_000;
 /// The lines of one process that also go to the daemon's log.

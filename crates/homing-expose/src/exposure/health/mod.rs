@@ -2,6 +2,7 @@
 //!
 //! ```text
 //! probe: does it listen? ─────────────┐                     ┌─► the core: `services`, tags
+//! path: does it say that it is well? ─┤                     │
 //! calls: does it survive them? ───────┤                     │
 //! files: are they all there? ─────────┼─► Exposure::fault ──┼─► `status`, `doctor`, metrics
 //! trial: does it answer a client? ────┘                     └─► `explain`, the list, the console
@@ -16,6 +17,7 @@ mod limits;
 pub(super) mod monitor;
 mod operations;
 mod output_log;
+mod path;
 pub(super) mod probes;
 pub(super) mod process_watch;
 pub(super) mod sieve;

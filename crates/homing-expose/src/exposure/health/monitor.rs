@@ -41,8 +41,20 @@ pub(super) struct State {
     pub(super) fault: Option<String>,
     /// What is wrong with its program, directory or other files.
     pub(super) file_fault: Option<String>,
+    /// What its health path says.
+    verdict: Verdict,
     /// `None` while a wanted trial has no result.
     pub(super) report: Option<Report>,
+}
+
+/// The result of asking a health path.
+#[derive(Debug, Default, PartialEq, Eq)]
+pub(super) enum Verdict {
+    /// It has answered well, or there is none.
+    #[default]
+    Well,
+    Awaited,
+    Unwell(String),
 }
 
 impl State {
@@ -66,7 +78,9 @@ pub(super) struct Report {
 impl Monitor {
     pub(crate) fn of(entry: &Entry) -> Arc<Self> {
         let is_mcp = entry.target.is_tried(&entry.name, entry.options.mode, entry.speaks);
-        Self::new(Some(entry.name.clone()), State { is_mcp, is_wanted: is_mcp, ..State::default() })
+        let verdict = entry.options.health_path.as_ref().map_or_default(|_| Verdict::Awaited);
+        let state = State { is_mcp, is_wanted: is_mcp, verdict, ..State::default() };
+        Self::new(Some(entry.name.clone()), state)
     }
 
     /// Creates one whose output stays out of the daemon's log unless it has a `service`.
@@ -81,7 +95,27 @@ impl Monitor {
     pub(super) fn fault(&self) -> Option<String> {
         let state = self.state.borrow();
         let crashes = state.keeps_crashing().then_some("the server keeps crashing in calls");
-        state.file_fault.as_deref().or(state.fault.as_deref()).or(crashes).map(str::to_owned)
+        let unwell = match &state.verdict {
+            Verdict::Well => None,
+            Verdict::Awaited => Some("its health path has not answered yet"),
+            Verdict::Unwell(fault) => Some(fault.as_str()),
+        };
+        let faults = [state.file_fault.as_deref(), unwell, state.fault.as_deref(), crashes];
+        faults.into_iter().flatten().next().map(str::to_owned)
+    }
+
+    /// Returns whether that is news.
+    pub(super) fn set_verdict(&self, verdict: Verdict) -> bool {
+        self.state.send_if_modified(|state| {
+            let is_news = state.verdict != verdict;
+            state.verdict = verdict;
+            is_news
+        })
+    }
+
+    /// Waits until the health path, if there is one, has been asked.
+    pub(crate) async fn first_check(&self) {
+        drop(self.state.subscribe().wait_for(|state| state.verdict != Verdict::Awaited).await);
     }
 
     /// Returns whether the server has listed its tools in the latest trial.

@@ -78,7 +78,7 @@ impl Exposures {
             }
         }
         own_record::renew(&self.agent).await;
-        Ok(Done { schema: Schema::new(), changed })
+        Ok(Done::new(changed))
     }
 
     /// Returns the latest output of a service's processes.

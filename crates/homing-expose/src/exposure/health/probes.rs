@@ -3,11 +3,12 @@
 use std::sync::Arc;
 
 use futures_util::FutureExt;
-use futures_util::future::{OptionFuture, join};
+use futures_util::future::{OptionFuture, join3};
 use homing_os::task;
 use tokio::sync::{Notify, watch};
 use tokio::task::JoinHandle;
 
+use super::path;
 use super::trial::{ToolLister, Trials};
 use crate::exposure::serve::RunningService;
 
@@ -43,7 +44,9 @@ impl Probes {
         let upstream = running.upstream.clone();
         let watching =
             upstream.map(|it| it.follow(self.in_fleet.subscribe(), self.changed.clone()));
-        let both = join(OptionFuture::from(trials), OptionFuture::from(watching));
-        Probe { task: task::spawn(both.map(drop)) }
+        let checks =
+            path::follow(running.host.clone(), running.monitor.clone(), self.changed.clone());
+        let all = join3(OptionFuture::from(trials), OptionFuture::from(watching), checks);
+        Probe { task: task::spawn(all.map(drop)) }
     }
 }

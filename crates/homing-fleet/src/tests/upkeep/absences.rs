@@ -87,8 +87,11 @@ impl History {
         if !has_backup {
             let laptop = self.laptop();
             let relay = laptop.ledger(None).await.unwrap().relays().remove(0);
-            laptop.add_relay(&AddFleetRelay { fleet: None, relay, no_check: true }).await.unwrap();
-            self.laptop().trust_relays(None, None).await.unwrap();
+            laptop
+                .add_relay(&AddFleetRelay { fleet: None, relay, no_check: true, apply: AT_ONCE })
+                .await
+                .unwrap();
+            self.laptop().trust_relays(None, None, &AT_ONCE).await.unwrap();
         }
         world::with(|world| world.pass(DAY * 7));
         self.bring_back(off).await;
@@ -105,7 +108,7 @@ impl History {
         world::with(|world| world.pass(Duration::from_secs(61)));
         if world::with(|world| world.is_incomplete(RELAY, self.fleet)) {
             self.note("the administrator declares the list complete".to_owned());
-            self.laptop().declare_complete(None).await.unwrap();
+            self.laptop().declare_complete(None, &AT_ONCE).await.unwrap();
         }
         self.audit().await;
     }

@@ -9,7 +9,7 @@ async fn a_host_that_moves_and_restarts_while_the_relay_is_down_gets_its_members
     for upkeep in ["handover", "close", "retag"] {
         let mut history = History::begin(1).await;
         let laptop = history.laptop();
-        laptop.trust_relays(None, None).await.unwrap();
+        laptop.trust_relays(None, None, &AT_ONCE).await.unwrap();
         history.audit().await;
         let host = if upkeep == "handover" { history.next_host } else { 1 };
         let invitation = history.hosts[&1].to_string();
@@ -20,7 +20,10 @@ async fn a_host_that_moves_and_restarts_while_the_relay_is_down_gets_its_members
         };
         match upkeep {
             "handover" => history.replace_administrator(&laptop, 0).await.unwrap(),
-            "close" => laptop.close(&CloseInvitation { fleet: None, invitation }).await.unwrap(),
+            "close" => laptop
+                .close(&CloseInvitation { fleet: None, invitation, apply: AT_ONCE })
+                .await
+                .unwrap(),
             _ => laptop.assign(&assignment).await.unwrap(),
         };
         history.audit().await;
@@ -43,18 +46,22 @@ async fn a_host_that_moves_and_restarts_while_the_relay_is_down_gets_its_members
 async fn a_host_with_a_void_token_waits_for_a_new_relay_to_be_refilled() {
     for upkeep in ["rotate", "close"] {
         let mut history = History::begin(1).await;
-        history.laptop().trust_relays(None, None).await.unwrap();
+        history.laptop().trust_relays(None, None, &AT_ONCE).await.unwrap();
         history.add_host();
         history.audit().await;
         let invitation = history.hosts[&1].to_string();
         if upkeep == "close" {
-            history.laptop().close(&CloseInvitation { fleet: None, invitation }).await.unwrap();
+            history
+                .laptop()
+                .close(&CloseInvitation { fleet: None, invitation, apply: AT_ONCE })
+                .await
+                .unwrap();
         }
         world::with(|world| world.pass(DAY * 800));
         history.audit().await;
         if upkeep == "rotate" {
             history.laptop().compact(&CompactFleet::default()).await.unwrap();
-            history.laptop().rotate(None).await.unwrap();
+            history.laptop().rotate(None, &AT_ONCE).await.unwrap();
         }
         history.audit().await;
         world::with(|world| {
@@ -94,7 +101,7 @@ async fn a_retag_outlasts_a_second_token_and_the_revocation_of_the_first() {
         history.renew_token_file(1);
         history.audit().await;
         laptop
-            .revoke_invitation(&RevokeInvitation { fleet: None, invitation, stolen: false })
+            .revoke_invitation(&RevokeInvitation { invitation, ..Default::default() })
             .await
             .unwrap();
 
@@ -109,7 +116,7 @@ async fn a_retag_outlasts_a_second_token_and_the_revocation_of_the_first() {
 async fn a_host_whose_later_token_has_ended_in_its_absence_can_be_retagged() {
     let mut history = History::begin(1).await;
     let laptop = history.laptop();
-    laptop.trust_relays(None, None).await.unwrap();
+    laptop.trust_relays(None, None, &AT_ONCE).await.unwrap();
     history.audit().await;
     let request = InviteRequest { lifetime_s: Some(10 * 86_400), ..Default::default() };
     let short: Token = laptop.invite(&request).await.unwrap().token.parse().unwrap();
@@ -135,7 +142,7 @@ async fn a_restored_backup_does_not_sign_an_overruled_change_from_a_fast_clock_a
     history.audit().await;
     let policy = |port| {
         let rule = format!("[[rule]]\nfrom = '*'\nto = '*'\nservices = [{port}]");
-        SetPolicy { fleet: None, policy: format!("default = 'deny'\n{rule}") }
+        SetPolicy { fleet: None, policy: format!("default = 'deny'\n{rule}"), apply: AT_ONCE }
     };
     for port in 10..14 {
         history.laptop().set_policy(&policy(port)).await.unwrap();
@@ -143,10 +150,10 @@ async fn a_restored_backup_does_not_sign_an_overruled_change_from_a_fast_clock_a
     world::with(|world| world.stop(RELAY));
     world::with(|world| world.signer_lead = DAY * 30);
     history.laptop().set_policy(&policy(1)).await.unwrap();
-    history.laptop().remove_all(None, &[id_of(1)]).await.unwrap();
+    history.laptop().remove_all(None, &[id_of(1)], &AT_ONCE).await.unwrap();
     world::with(|world| world.signer_lead = Duration::ZERO);
     world::with(|world| world.pass(Duration::from_secs(60)));
-    history.laptop().rotate(None).await.unwrap();
+    history.laptop().rotate(None, &AT_ONCE).await.unwrap();
     history.back_up();
     history.promises.policy = Some(1);
     history.promises.removed.insert(1);
@@ -154,7 +161,11 @@ async fn a_restored_backup_does_not_sign_an_overruled_change_from_a_fast_clock_a
     history.audit().await;
 
     history.laptop().set_policy(&policy(2)).await.unwrap();
-    history.laptop().readmit(&ReadmitMember { fleet: None, member: id_of(1) }).await.unwrap();
+    history
+        .laptop()
+        .readmit(&ReadmitMember { fleet: None, member: id_of(1), apply: AT_ONCE })
+        .await
+        .unwrap();
     history.promises.policy = Some(2);
     history.promises.removed.clear();
     history.restore();
@@ -172,8 +183,8 @@ async fn changes_that_wait_for_the_relay_outlast_a_compaction_with_a_fast_clock(
         history.promises.members.clear();
         world::with(|world| world.stop(RELAY));
         world::with(|world| world.signer_lead = DAY * lead_days);
-        history.laptop().remove_all(None, &[id_of(1)]).await.unwrap();
-        let revocation = RevokeInvitation { fleet: None, invitation: token, stolen: false };
+        history.laptop().remove_all(None, &[id_of(1)], &AT_ONCE).await.unwrap();
+        let revocation = RevokeInvitation { invitation: token, ..Default::default() };
         history.laptop().revoke_invitation(&revocation).await.unwrap();
 
         world::with(|world| world.signer_lead = DAY * 40);
@@ -181,7 +192,7 @@ async fn changes_that_wait_for_the_relay_outlast_a_compaction_with_a_fast_clock(
             history.laptop().compact(&CompactFleet::default()).await.unwrap();
         }
         if rotates {
-            history.laptop().rotate(None).await.unwrap();
+            history.laptop().rotate(None, &AT_ONCE).await.unwrap();
         }
         world::with(|world| world.signer_lead = Duration::ZERO);
         history.back_up();
@@ -189,7 +200,11 @@ async fn changes_that_wait_for_the_relay_outlast_a_compaction_with_a_fast_clock(
         assert!(!history.dir.path().join("laptop/research/folded").exists());
 
         // The backup still has the removal, which must not undo the later decision.
-        history.laptop().readmit(&ReadmitMember { fleet: None, member: id_of(1) }).await.unwrap();
+        history
+            .laptop()
+            .readmit(&ReadmitMember { fleet: None, member: id_of(1), apply: AT_ONCE })
+            .await
+            .unwrap();
         history.promises.removed.clear();
         history.restore();
         history.audit().await;
@@ -204,7 +219,7 @@ async fn an_automatic_compaction_with_a_fast_clock_loses_no_removal() {
     world::with(|world| world.signer_lead = DAY * 30);
     let ids: Vec<_> = (0..9_000).map(|number| format!("{number:08x}").repeat(8)).collect();
     for part in ids.chunks(3_000) {
-        history.laptop().remove_all(None, part).await.unwrap();
+        history.laptop().remove_all(None, part, &AT_ONCE).await.unwrap();
     }
     assert!(history.laptop().ledger(None).await.unwrap().usage().folded > 0);
     world::with(|world| world.signer_lead = Duration::ZERO);
@@ -218,16 +233,20 @@ async fn an_automatic_compaction_with_a_fast_clock_loses_no_removal() {
 async fn a_blind_rotation_keeps_the_second_removal_of_a_member() {
     let mut history = History::begin(1).await;
     history.audit().await;
-    history.laptop().remove_all(None, &[id_of(1)]).await.unwrap();
-    history.laptop().readmit(&ReadmitMember { fleet: None, member: id_of(1) }).await.unwrap();
+    history.laptop().remove_all(None, &[id_of(1)], &AT_ONCE).await.unwrap();
+    history
+        .laptop()
+        .readmit(&ReadmitMember { fleet: None, member: id_of(1), apply: AT_ONCE })
+        .await
+        .unwrap();
     history.back_up();
-    history.laptop().remove_all(None, &[id_of(1)]).await.unwrap();
+    history.laptop().remove_all(None, &[id_of(1)], &AT_ONCE).await.unwrap();
     history.promises.removed.insert(1);
     history.promises.members.clear();
 
     history.restore();
     world::with(|world| world.stop(RELAY));
-    history.laptop().rotate(None).await.unwrap();
+    history.laptop().rotate(None, &AT_ONCE).await.unwrap();
     history.audit().await;
 }
 
@@ -255,11 +274,14 @@ async fn a_start_that_is_refused_during_a_removal_costs_a_readmitted_host_nothin
 async fn returns_unchanged(upkeep: &str, token: &str, home: &str) -> bool {
     let mut history = History::begin(1).await;
     let laptop = history.laptop();
-    laptop.trust_relays(None, None).await.unwrap();
+    laptop.trust_relays(None, None, &AT_ONCE).await.unwrap();
     history.audit().await;
     let own = history.hosts[&1].clone();
     if upkeep == "close" {
-        laptop.close(&CloseInvitation { fleet: None, invitation: own.to_string() }).await.unwrap();
+        laptop
+            .close(&CloseInvitation { fleet: None, invitation: own.to_string(), apply: AT_ONCE })
+            .await
+            .unwrap();
     } else {
         let assignment = AssignMember {
             member: id_of(1),
@@ -274,7 +296,7 @@ async fn returns_unchanged(upkeep: &str, token: &str, home: &str) -> bool {
         Some((held.name.clone(), held.tags.clone()))
     };
     let before = terms().unwrap();
-    laptop.remove_all(None, &[id_of(1)]).await.unwrap();
+    laptop.remove_all(None, &[id_of(1)], &AT_ONCE).await.unwrap();
     if token != "own" {
         let lifetime_s = (token == "expired").then_some(60);
         let request = InviteRequest { lifetime_s, ..Default::default() };
@@ -292,7 +314,7 @@ async fn returns_unchanged(upkeep: &str, token: &str, home: &str) -> bool {
         "same" => world::with(|world| world.stop(1)),
         _ => {}
     }
-    laptop.readmit(&ReadmitMember { fleet: None, member: id_of(1) }).await.unwrap();
+    laptop.readmit(&ReadmitMember { fleet: None, member: id_of(1), apply: AT_ONCE }).await.unwrap();
     if home != "running" {
         history.hosts.insert(1, own);
         history.boot(1);

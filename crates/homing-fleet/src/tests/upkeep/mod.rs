@@ -17,15 +17,17 @@ use homing_api::documents::{InviteRequest, RevokeInvitation};
 use homing_api::fleet_admin::{CloseInvitation, CompactFleet, ExtendInvitation, ReadmitMember};
 use homing_api::fleet_upkeep::AssignMember;
 use homing_api::fleets::{CreateFleet, FleetChange, SetPolicy};
+use homing_api::plan::Apply;
 use homing_api::{ApiError, Code};
 use homing_types::fleet::{FleetId, Token};
 use homing_types::{Name, PublicKey};
 use tempfile::TempDir;
 
 use super::world::{self, RELAY, key};
-use crate::{Admin, Keyring};
+use crate::{Admin, Keyring, Powers};
 
 const DAY: Duration = Duration::from_secs(86_400);
+const AT_ONCE: Apply = Apply { dry_run: false, basis: None, force: false };
 const HOSTS_MAX: usize = 6;
 const TOKENS_KEPT: usize = 5;
 
@@ -81,9 +83,10 @@ impl History {
     async fn begin(seed: u64) -> Self {
         world::create();
         let dir = TempDir::new().unwrap();
-        let request = CreateFleet { name: "research".parse().unwrap(), policy: None };
+        let request =
+            CreateFleet { name: "research".parse().unwrap(), policy: None, apply: AT_ONCE };
         let laptop = admin(&dir.path().join("laptop"));
-        let fleet = laptop.create_in_custody(&request, false).await.unwrap().id.parse().unwrap();
+        let fleet = laptop.create(&request, false, true).await.unwrap().fleet.id.parse().unwrap();
         let mut history = Self {
             random: seed,
             dir,
@@ -198,11 +201,14 @@ impl History {
             return;
         }
         self.note(format!("host {host} is removed, moves and is readmitted"));
-        self.laptop().remove_all(None, &[id_of(host)]).await.unwrap();
+        self.laptop().remove_all(None, &[id_of(host)], &AT_ONCE).await.unwrap();
         world::with(|world| world.wipe(host));
         self.boot(host);
         self.check(!world::with(|world| world.is_member(host)), "a removed host is back");
-        self.laptop().readmit(&ReadmitMember { fleet: None, member: id_of(host) }).await.unwrap();
+        self.laptop()
+            .readmit(&ReadmitMember { fleet: None, member: id_of(host), apply: AT_ONCE })
+            .await
+            .unwrap();
         if world::with(|world| world.view(host)).is_none() {
             self.boot(host);
         }
@@ -295,25 +301,27 @@ impl History {
                 change
             }
             9..11 => {
-                let change = laptop.close(&CloseInvitation { fleet: None, invitation }).await?;
+                let change = laptop
+                    .close(&CloseInvitation { fleet: None, invitation, apply: AT_ONCE })
+                    .await?;
                 self.promises.closed.insert(id);
                 change
             }
             11 => {
                 let change = laptop
-                    .revoke_invitation(&RevokeInvitation { fleet: None, invitation, stolen: false })
+                    .revoke_invitation(&RevokeInvitation { invitation, ..Default::default() })
                     .await?;
                 self.promises.revoked.insert(id);
                 change
             }
             12..15 => {
-                let change = laptop.remove_all(None, &[id_of(host)]).await?;
+                let (change, _) = laptop.remove_all(None, &[id_of(host)], &AT_ONCE).await?;
                 self.promises.removed.insert(host);
                 self.promises.members.remove(&host);
                 change
             }
             15..17 => {
-                let request = ReadmitMember { fleet: None, member: id_of(host) };
+                let request = ReadmitMember { fleet: None, member: id_of(host), apply: AT_ONCE };
                 let change = laptop.readmit(&request).await?;
                 self.promises.removed.remove(&host);
                 change
@@ -337,15 +345,16 @@ impl History {
                 let port = number + 1;
                 let rule = format!("[[rule]]\nfrom = '*'\nto = '*'\nservices = [{port}]");
                 let policy = format!("default = 'deny'\n{rule}");
-                let change = laptop.set_policy(&SetPolicy { fleet: None, policy }).await?;
+                let change =
+                    laptop.set_policy(&SetPolicy { fleet: None, policy, apply: AT_ONCE }).await?;
                 self.promises.policy = Some(port);
                 change
             }
             25..29 => laptop.compact(&CompactFleet::default()).await?,
             29 if is_on_time => self.replace_administrator(&laptop, number).await?,
-            30 if is_on_time => laptop.trust_relays(None, None).await?.0,
+            30 if is_on_time => laptop.trust_relays(None, None, &AT_ONCE).await?.0,
             _ => {
-                let change = laptop.rotate(None).await?;
+                let (change, _) = laptop.rotate(None, &AT_ONCE).await?;
                 self.back_up();
                 change
             }
@@ -385,9 +394,9 @@ impl History {
         self.audit().await;
         let name = format!("colleague-{number}-{}", self.next_host);
         let file = self.dir.path().join(&name);
-        laptop.delegate(None, &name.parse().unwrap(), &file).await?;
+        laptop.delegate(None, &name.parse().unwrap(), &Powers::All, &file, &AT_ONCE).await?;
         let colleague = admin(&file.with_extension("keys"));
-        colleague.import(&fs::read_to_string(&file).unwrap()).await?;
+        colleague.import(None, &fs::read_to_string(&file).unwrap(), false, &AT_ONCE).await?;
         let request = InviteRequest { tags: vec!["theirs".to_owned()], ..Default::default() };
         let host = self.next_host;
         self.next_host += 1;
@@ -397,11 +406,9 @@ impl History {
         if self.below(2) == 0 {
             world::with(|world| world.stop(host));
         }
-        let laptop = self.laptop();
-        let plan = laptop
-            .plan_key_handover(&RevokeInvitation { fleet: None, invitation: name, stolen: false })
-            .await?;
-        laptop.carry_out(&plan).await
+        let request =
+            RevokeInvitation { invitation: name, keep_members: true, ..Default::default() };
+        self.laptop().revoke_invitation(&request).await
     }
 
     /// Brings everyone online, and checks every promise.

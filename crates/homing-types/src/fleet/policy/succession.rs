@@ -8,10 +8,13 @@
 
 use std::collections::BTreeSet;
 
+use minicbor::bytes::ByteVec;
 use minicbor::{Decode, Encode};
 
 use super::Policy;
-use crate::fleet::limits::{POLICIES_MAX, POLICY_ANCESTORS_MAX};
+use super::edits::{self, Edit};
+use crate::cbor;
+use crate::fleet::limits::{POLICIES_MAX, POLICY_ANCESTORS_MAX, POLICY_BYTES_MAX};
 use crate::fleet::{Body, Ledger, Notice, NoticeId};
 
 /// The policies that a policy replaces, directly or through others.
@@ -23,6 +26,16 @@ pub(super) struct Lineage {
     /// The version and ID of each of the others.
     #[n(1)]
     ancestors: Vec<(u32, NoticeId)>,
+    /// The encoded [`Edit`]s, whose items do not count against the limits of the notice.
+    #[n(2)]
+    edits: Option<ByteVec>,
+}
+
+impl Lineage {
+    pub(super) fn edits(&self) -> Vec<Edit> {
+        let decode = |bytes: &ByteVec| cbor::decode(bytes, POLICY_BYTES_MAX).ok();
+        self.edits.as_ref().and_then(decode).unwrap_or_default()
+    }
 }
 
 /// The policy notices that no other replaces, oldest first. The last one is in force.
@@ -60,7 +73,14 @@ impl Policies {
         }
         let latest = ancestors.into_iter().rev().take(POLICY_ANCESTORS_MAX);
         let ancestors = latest.filter(|(version, _)| *version >= floor).collect();
-        let lineage = (!self.0.is_empty()).then_some(Lineage { floor, ancestors });
+
+        // A policy that fills its notice goes without the edits.
+        let edits = self.0.last().map_or_default(|current| edits::leading_to(&policy, current));
+        let encoded = cbor::encode(&edits);
+        let fits = policy.strict_form().len() + encoded.len() <= POLICY_BYTES_MAX;
+        let edits = (fits && !edits.is_empty()).then(|| encoded.into());
+
+        let lineage = (!self.0.is_empty()).then_some(Lineage { floor, ancestors, edits });
         Body::Policy { version, policy: Policy { lineage, ..policy } }
     }
 }
@@ -68,7 +88,7 @@ impl Policies {
 /// Returns a policy's version and lineage. Without one, it replaces every lower version.
 fn lineage(notice: &Notice) -> Option<(u32, Lineage)> {
     let (version, policy) = notice.policy()?;
-    let implied = Lineage { floor: version, ancestors: Vec::new() };
+    let implied = Lineage { floor: version, ancestors: Vec::new(), edits: None };
     Some((version, policy.lineage.clone().unwrap_or(implied)))
 }
 

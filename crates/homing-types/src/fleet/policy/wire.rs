@@ -83,7 +83,7 @@ impl Policy {
             && self.rules.iter().all(has_basic_shape)
     }
 
-    fn strict_form(&self) -> Vec<u8> {
+    pub(super) fn strict_form(&self) -> Vec<u8> {
         self.form_with(|rule| ByteVec::from(cbor::encode(rule)))
     }
 

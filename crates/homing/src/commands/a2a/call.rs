@@ -5,6 +5,7 @@
 
 use clap::Args;
 use homing_api::peers::PeerSummary;
+use homing_api::places::PeerService;
 use homing_api::{ApiError, Code, HOMING};
 use homing_mcp_client::a2a::limits::ANSWER_TIMEOUT;
 use homing_mcp_client::a2a::reply::{Kind, Reply, is_settled};
@@ -18,7 +19,6 @@ use tokio::time::sleep;
 use super::transcript::Transcript;
 use crate::commands::{OK, Outcome, replica};
 use crate::output;
-use crate::pipes::address::PeerService;
 use crate::session::{Session, read_stdin};
 
 /// The largest message read from standard input.

@@ -8,7 +8,7 @@ use homing_api::cards::{CARD_BYTES_MAX, PublishCardRequest};
 use homing_api::documents::{ExposeRequest, Exposed, ServiceView};
 use homing_api::exposures::{HeaderFileView, Target};
 use homing_api::shown::{self, Reader};
-use homing_api::{ApiError, Client, Code, HOMING};
+use homing_api::{ApiError, Apply, Client, Code, HOMING, Plan};
 use homing_expose::exposure::secret::KeyedClient;
 use homing_registry::cards::agents::{self, Publication};
 use homing_registry::cards::lint::lint;
@@ -17,13 +17,13 @@ use homing_types::{Service, ServiceProtocol};
 use serde::Serialize;
 use url::{Position, Url};
 
-use crate::commands::Outcome;
 use crate::commands::card::{
     hex, local_fetcher, warn_about_local_urls, warn_about_unserved, warn_if_advertised,
     withdraw_if_advertised,
 };
 use crate::commands::expose::own_name;
 use crate::commands::exposing::{ExposeOutput, ExposingArgs};
+use crate::commands::{OK, Outcome};
 use crate::output;
 use crate::session::Session;
 
@@ -52,6 +52,8 @@ struct ExposedAgent {
     service: ServiceView,
     #[serde(skip_serializing_if = "Option::is_none")]
     header_file: Option<HeaderFileView>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    plan: Option<Plan>,
 }
 
 pub(super) async fn run(session: &Session, args: &ExposeArgs) -> Outcome {
@@ -65,7 +67,7 @@ pub(super) async fn run(session: &Session, args: &ExposeArgs) -> Outcome {
     }
     let paths = card_paths(&args.url);
     // A published card would tell everyone of an unlisted service.
-    let is_unlisted = request.options.unlisted;
+    let is_unlisted = request.options.unlisted || stays_unlisted(session, &request).await?;
     let (path, card) = if args.no_card || is_unlisted {
         (&paths[0], None)
     } else {
@@ -73,14 +75,27 @@ pub(super) async fn run(session: &Session, args: &ExposeArgs) -> Outcome {
     };
     let is_usual = [WELL_KNOWN_PATH, WELL_KNOWN_PATH_OLD].contains(&path.as_str());
     request.options.card_path = (!is_usual).then(|| path.clone());
-    let (exposed, hold) =
-        args.options.expose_speaking(session, request, ServiceProtocol::A2a).await?;
+    if is_usual && request.replace {
+        // The URL says where the card is, so an earlier path must not stay.
+        request.drop.push("card-path".to_owned());
+    }
+    let exposed = args.options.expose_speaking(session, request, ServiceProtocol::A2a).await?;
+    let Some((exposed, hold)) = exposed else { return Ok(OK) };
     let outcome =
         hold.during(publish(session, &origin, &exposed, card.as_ref(), is_unlisted)).await?;
     if args.options.foreground {
         warn_if_advertised(session.client()?, &args.name).await;
     }
     Ok(outcome)
+}
+
+/// Returns whether the request changes an unlisted service, and leaves it so.
+async fn stays_unlisted(session: &Session, request: &ExposeRequest) -> Result<bool, ApiError> {
+    if !request.replace && request.drop.is_empty() {
+        return Ok(false);
+    }
+    let dry_run = ExposeRequest { apply: Apply::DRY_RUN, ..request.clone() };
+    Ok(session.client()?.expose(&dry_run).await?.service.options.unlisted)
 }
 
 async fn publish(
@@ -167,6 +182,7 @@ async fn report(
         card_sha256: card.map(|c| hex(&c.sha256())),
         service: exposed.service.clone(),
         header_file: headers.header_file.clone(),
+        plan: exposed.plan.clone(),
     };
     let service = &offered.service;
     let text = || {

@@ -82,7 +82,9 @@ impl EntryView {
             }
             Fact::Trust(change) => {
                 let limits = change.limits.as_ref().map(|limits| format!("; limited: {limits}"));
-                format!("{} → {}{}", change.from, change.to, limits.unwrap_or_default())
+                let services =
+                    change.services.as_ref().map_or_default(|it| format!("; may use: {it}"));
+                format!("{} → {}{services}{}", change.from, change.to, limits.unwrap_or_default())
             }
             Fact::Key(event) => event.event.clone(),
             Fact::Evidence(verdict) => format!("{}: {}", verdict.evidence, verdict.verdict),

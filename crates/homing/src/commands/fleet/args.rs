@@ -6,6 +6,7 @@ use std::time::Duration;
 use clap::{ArgGroup, Args, Subcommand};
 use homing_types::{Name, RelayRef, Service};
 
+use crate::commands::plan::PlanFlags;
 use crate::options::whole_seconds;
 
 /// Let many agents join with one token and share one access policy
@@ -43,16 +44,20 @@ pub(super) enum FleetCommand {
     #[command(after_help = help_text!("fleet-extend"))]
     #[command(group(ArgGroup::new("period").args(["window", "expires"]).required(true)))]
     Extend {
-        /// An invitation's ID, token or token file
+        /// An invitation's ID, label, token or token file
         invitation: String,
         #[command(flatten)]
         period: PeriodArgs,
+        #[command(flatten)]
+        plan: PlanFlags,
     },
     /// Close an invitation to new members, and keep those it has
     #[command(after_help = help_text!("fleet-close"))]
     Close {
-        /// An invitation's ID, token or token file
+        /// An invitation's ID, label, token or token file
         invitation: String,
+        #[command(flatten)]
+        plan: PlanFlags,
     },
     /// Join a fleet, starting this agent if necessary
     #[command(after_help = help_text!("fleet-join"))]
@@ -65,6 +70,8 @@ pub(super) enum FleetCommand {
         /// Let members use only these services of this agent, or `none` [default: as before, or all]
         #[arg(long, value_name = "SERVICE", value_delimiter = ',')]
         offer: Option<Vec<Service>>,
+        #[command(flatten)]
+        plan: PlanFlags,
     },
     /// Show or limit what members can reach on this agent
     #[command(after_help = help_text!("fleet-offer"))]
@@ -72,10 +79,17 @@ pub(super) enum FleetCommand {
         /// The only services that the policy may open, `all` or `none`
         #[arg(value_name = "SERVICE", value_delimiter = ',')]
         services: Vec<Service>,
+        #[command(flatten)]
+        plan: PlanFlags,
     },
     /// Leave a fleet
     #[command(after_help = help_text!("fleet-leave"))]
-    Leave(Selection),
+    Leave {
+        #[command(flatten)]
+        selection: Selection,
+        #[command(flatten)]
+        plan: PlanFlags,
+    },
     /// List this agent's fleets
     #[command(after_help = help_text!("fleet-list"))]
     List,
@@ -104,6 +118,8 @@ pub(super) enum FleetCommand {
         agent: String,
         /// Its new name
         name: String,
+        #[command(flatten)]
+        plan: PlanFlags,
     },
     /// Replace a member's tags
     #[command(after_help = help_text!("fleet-retag"))]
@@ -116,6 +132,8 @@ pub(super) enum FleetCommand {
         /// Leave it without tags
         #[arg(long, conflicts_with = "tags")]
         none: bool,
+        #[command(flatten)]
+        plan: PlanFlags,
     },
     /// Show, change or test the access policy
     #[command(subcommand, arg_required_else_help = true)]
@@ -133,18 +151,20 @@ pub(super) enum FleetCommand {
         #[arg(long, value_name = "DURATION", value_parser = whole_seconds, conflicts_with = "agents")]
         away: Option<Duration>,
         #[command(flatten)]
-        ask: YesFlag,
+        plan: PlanFlags,
     },
     /// Let a removed member return
     #[command(after_help = help_text!("fleet-readmit"))]
     Readmit {
         /// Its node ID, or a prefix of it
         agent: String,
+        #[command(flatten)]
+        plan: PlanFlags,
     },
     /// Revoke an invitation or a delegate, and remove everyone it admitted
     #[command(after_help = help_text!("fleet-revoke"))]
     Revoke {
-        /// An invitation's ID, token or token file, or the name of a delegate or a trusted relay
+        /// An invitation's ID, label, token or token file, or the name of a delegate or a trusted relay
         invitation: String,
         /// Keep the members that a delegate has invited; its tokens admit nobody else
         #[arg(long)]
@@ -153,7 +173,7 @@ pub(super) enum FleetCommand {
         #[arg(long, conflicts_with = "keep_members")]
         stolen: bool,
         #[command(flatten)]
-        ask: YesFlag,
+        plan: PlanFlags,
     },
     /// Create a revocable key that can manage the fleet, or only invite
     #[command(after_help = help_text!("fleet-delegate"))]
@@ -164,7 +184,7 @@ pub(super) enum FleetCommand {
         #[command(flatten)]
         selection: Selection,
         #[command(flatten)]
-        ask: YesFlag,
+        plan: PlanFlags,
     },
     /// Shrink the fleet's signed history; signing does this when it needs the room
     #[command(after_help = help_text!("fleet-compact"))]
@@ -175,7 +195,7 @@ pub(super) enum FleetCommand {
         #[arg(long, value_name = "DURATION", value_parser = whole_seconds)]
         forget_before: Option<Duration>,
         #[command(flatten)]
-        ask: YesFlag,
+        plan: PlanFlags,
     },
     /// Print the fleet's signed changes, for import on another machine
     #[command(after_help = help_text!("fleet-export"))]
@@ -189,7 +209,7 @@ pub(super) enum FleetCommand {
         #[arg(long)]
         sign_again: bool,
         #[command(flatten)]
-        ask: YesFlag,
+        plan: PlanFlags,
     },
 }
 
@@ -214,7 +234,7 @@ pub(super) enum PolicyCommand {
         #[arg(value_name = "VERSION")]
         number: Option<u32>,
         #[command(flatten)]
-        ask: YesFlag,
+        plan: PlanFlags,
     },
     /// Edit the policy in $VISUAL or $EDITOR, then sign and publish it
     #[command(after_help = help_text!("fleet-policy-edit"))]
@@ -225,7 +245,7 @@ pub(super) enum PolicyCommand {
         /// The file, or - for standard input
         file: PathBuf,
         #[command(flatten)]
-        ask: YesFlag,
+        plan: PlanFlags,
     },
     /// Check a policy for errors and likely mistakes, and run its tests
     #[command(after_help = help_text!("fleet-policy-check"))]
@@ -271,21 +291,27 @@ pub(super) enum RelayCommand {
         /// Do not check that the relay answers
         #[arg(long)]
         no_check: bool,
+        #[command(flatten)]
+        plan: PlanFlags,
     },
     /// Trust relays to confirm the fleet's members and keep their audit logs
     #[command(after_help = help_text!("fleet-relay-trust"))]
     Trust {
         /// Its URL, or its host and port [default: every listed relay]
         relay: Option<String>,
+        #[command(flatten)]
+        plan: PlanFlags,
     },
     /// Tell a new or restored relay that no member is missing from its list
     #[command(after_help = help_text!("fleet-relay-complete"))]
-    Complete,
+    Complete(PlanFlags),
     /// Remove a relay, so that members move to the others
     #[command(after_help = help_text!("fleet-relay-remove"))]
     Remove {
         /// Its URL, or its host and port
         relay: String,
+        #[command(flatten)]
+        plan: PlanFlags,
     },
 }
 
@@ -294,13 +320,6 @@ pub(super) struct Selection {
     /// The fleet's name or ID [default: the only fleet]
     #[arg(value_name = "FLEET")]
     selected: Option<String>,
-}
-
-#[derive(Debug, Args)]
-pub(super) struct YesFlag {
-    /// Do not ask for confirmation
-    #[arg(long, short)]
-    pub(super) yes: bool,
 }
 
 #[derive(Debug, Args)]
@@ -360,6 +379,8 @@ pub(super) struct DelegateArgs {
     #[arg(long, value_name = "DURATION", value_parser = whole_seconds)]
     #[arg(requires = "invite_only", conflicts_with = "confirm_only")]
     pub(super) max_lifetime: Option<Duration>,
+    #[command(flatten)]
+    pub(super) plan: PlanFlags,
 }
 
 #[derive(Debug, Args)]
@@ -375,12 +396,17 @@ pub(super) struct CreateArgs {
     /// Trust this agent's relay to confirm members, so that this machine need not stay online
     #[arg(long)]
     pub(super) trust_relay: bool,
+    #[command(flatten)]
+    pub(super) plan: PlanFlags,
 }
 
 #[derive(Debug, Args)]
 pub(super) struct InviteArgs {
     #[command(flatten)]
     selection: Selection,
+    /// Name the invitation. The same command then prints the same token, and changes nothing
+    #[arg(long, value_name = "LABEL")]
+    pub(super) label: Option<Name>,
     /// Give new members this tag; may be repeated
     #[arg(long, value_name = "TAG", value_delimiter = ',')]
     pub(super) tag: Vec<String>,
@@ -414,6 +440,8 @@ pub(super) struct InviteArgs {
     /// relay, this agent and three other members]
     #[arg(long, value_name = "TICKET")]
     pub(super) peer: Vec<String>,
+    #[command(flatten)]
+    pub(super) plan: PlanFlags,
 }
 
 #[derive(Debug, Args)]
@@ -439,6 +467,8 @@ pub(super) struct IssuerArgs {
     /// Also trust the certificate authority in this PEM file when fetching the keys
     #[arg(long, value_name = "FILE")]
     pub(super) ca: Option<PathBuf>,
+    #[command(flatten)]
+    pub(super) plan: PlanFlags,
 }
 
 fn claim(text: &str) -> Result<(String, String), String> {
@@ -455,9 +485,9 @@ impl FleetCommand {
             Self::Relay(RelayCommand::Add { no_check, .. }) => !no_check,
             Self::Join { .. }
             | Self::Offer { .. }
-            | Self::Leave(_)
+            | Self::Leave { .. }
             | Self::Members { .. }
-            | Self::Relay(RelayCommand::Trust { .. } | RelayCommand::Complete) => true,
+            | Self::Relay(RelayCommand::Trust { .. } | RelayCommand::Complete(_)) => true,
             _ => false,
         }
     }
@@ -466,7 +496,7 @@ impl FleetCommand {
     pub(super) fn fleet(&self) -> Option<String> {
         match self {
             Self::Invite(args) => args.selection.selected.clone(),
-            Self::Leave(selection)
+            Self::Leave { selection, .. }
             | Self::Show(selection)
             | Self::Issuers(selection)
             | Self::Log(selection)

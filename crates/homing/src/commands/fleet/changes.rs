@@ -4,16 +4,16 @@ use std::path::Path;
 
 use homing_api::fleets::CreateFleet;
 use homing_api::hint::shell_path;
-use homing_api::{ApiError, Code, HOMING};
-use homing_fleet::{Import, policy_file, update};
+use homing_api::{ApiError, Apply, Code, HOMING};
+use homing_fleet::{Powers, policy_file, update};
 use serde_json::json;
 
 use super::args::{CreateArgs, DelegateArgs};
 use super::report::report;
 use super::{Context, read_input};
-use crate::commands::{OK, Outcome, join_flags, prompt};
-use crate::output;
-use crate::render::{fields, words};
+use crate::commands::plan::PlanFlags;
+use crate::commands::{OK, Outcome, join_flags};
+use crate::render::fields;
 
 pub(super) async fn create(context: &Context<'_>, args: CreateArgs) -> Outcome {
     if let Some(other) = context.fleet.as_ref().filter(|other| *other != args.name.as_str()) {
@@ -21,12 +21,22 @@ pub(super) async fn create(context: &Context<'_>, args: CreateArgs) -> Outcome {
         return Err(ApiError::new(Code::Usage, message).hint("omit --fleet"));
     }
     let policy = args.policy.as_ref().map(|file| read_input(file, policy_file::BYTES_MAX));
-    let request = CreateFleet { name: args.name, policy: policy.transpose()? };
-    let fleet = if args.trust_relay {
-        context.admin.create_in_custody(&request, !args.no_join).await?
-    } else {
-        context.admin.create(&request, !args.no_join).await?
+    let request =
+        CreateFleet { name: args.name, policy: policy.transpose()?, apply: Apply::default() };
+    let create = async |apply| {
+        let request = CreateFleet { apply, ..request.clone() };
+        context.admin.create(&request, !args.no_join, args.trust_relay).await
     };
+    let Some(created) = args.plan.carry_out(context.session, create).await? else { return Ok(OK) };
+
+    let is_new = created.changed == Some(true);
+    let joined = super::offer::with_openings(context.session, created).await;
+    let fleet = &joined.fleet;
+    if !is_new {
+        let text = || format!("unchanged: fleet {} exists\n", fleet.name);
+        return context.session.finish(&joined, || vec![fleet.id.clone()], text);
+    }
+
     let (name, out) = (&fleet.name, context.session.out);
     let policy = match args.policy {
         Some(file) => file.display().to_string(),
@@ -43,7 +53,6 @@ pub(super) async fn create(context: &Context<'_>, args: CreateArgs) -> Outcome {
     let role = if args.trust_relay { ", which confirms new members" } else { "" };
     pairs.extend(relays.iter().map(|relay| ("relay", format!("{}{role}", relay.authority()))));
     pairs.extend(fleet.membership.iter().map(|own| ("this agent", join_flags::describe(own))));
-    let joined = super::offer::with_openings(context.session, fleet.clone()).await;
     let opens = if args.no_join { String::new() } else { super::offer::after_join(&joined) };
     let text = || format!("{} created fleet {name}\n{}{opens}", out.good("✓"), fields(&pairs));
     out.result(&joined, || vec![fleet.id.clone()], text);
@@ -66,13 +75,19 @@ pub(super) async fn delegate(context: &Context<'_>, args: DelegateArgs) -> Outco
         return Err(ApiError::new(Code::Usage, "a delegate's key cannot go to standard output")
             .hint(format!("name a file: --to {name}.key")));
     }
-    let change = if args.confirm_only {
-        context.admin.delegate_confirming(fleet, name, &args.tag, &path).await?
-    } else if let Some(lifetime) = args.max_lifetime {
-        context.admin.delegate_inviting(fleet, name, &args.tag, lifetime, &path).await?
-    } else {
-        context.admin.delegate(fleet, name, &path).await?
+    let tags = args.tag.clone();
+    let powers = match args.max_lifetime {
+        _ if args.confirm_only => Powers::Confirm { tags },
+        Some(lifetime_max) => Powers::Invite { tags, lifetime_max },
+        None => Powers::All,
     };
+    let delegate = async |apply| context.admin.delegate(fleet, name, &powers, &path, &apply).await;
+    let Some(change) = args.plan.carry_out(context.session, delegate).await? else { return Ok(OK) };
+
+    if !change.changed {
+        report(context, &change, &format!("{} has the key of delegate {name}", path.display()));
+        return Ok(OK);
+    }
     report(context, &change, &format!("wrote the key of delegate {name} to {}", path.display()));
     if args.confirm_only && args.tag.is_empty() {
         context.advise("warning: without --tag, it can only confirm members that have no tags");
@@ -96,52 +111,14 @@ pub(super) async fn import(
     context: &Context<'_>,
     file: &Path,
     sign_again: bool,
-    yes: bool,
+    flags: &PlanFlags,
 ) -> Outcome {
     let text = read_input(file, update::BYTES_MAX)?;
-    let mut import = context.admin.plan_import(context.fleet.as_deref(), &text).await?;
-    import.signs_left_out = sign_again && import.can_repair;
-    let undone = import.undone.descriptions.join("; ");
-    let asks = !yes && !undone.is_empty() && prompt::is_possible();
-    if asks {
-        let question = if import.can_repair {
-            "Import it, and sign these again?"
-        } else {
-            "Import it anyway?"
-        };
-        prompt::confirm(&format!("This update would undo {undone}. {question}"))?;
-    }
-    let change = context.admin.finish_import(&import, yes || asks).await?;
+    let fleet = context.fleet.as_deref();
+    let import = async |apply| context.admin.import(fleet, &text, sign_again, &apply).await;
+    let Some(change) = flags.carry_out(context.session, import).await? else { return Ok(OK) };
+
     report(context, &change, "imported");
-    for line in [undone_note(&import), left_out_note(&import)].into_iter().flatten() {
-        output::inform(&line);
-    }
     let fleet = context.fleet.as_deref().or(Some(change.fleet.as_str()));
     super::policy::warn_of_conflict(context, fleet).await
-}
-
-/// Says what became of the changes that a confirmed import would have undone.
-fn undone_note(Import { undone, can_repair, has_fleet_key, .. }: &Import) -> Option<String> {
-    let what = Some(undone.descriptions.join("; ")).filter(|what| !what.is_empty())?;
-    let kept = if *has_fleet_key { undone.confirmations.len() } else { 0 };
-    Some(match undone.members.len() - kept {
-        _ if !can_repair => format!("warning: this has undone {what}"),
-        0 => format!("note: signed again: {what}"),
-        lost => format!(
-            "warning: this affects {what}. This key could not keep {}, and has signed the rest again",
-            words::count(lost, "membership")
-        ),
-    })
-}
-
-/// Says what became of the changes in the file whose signer no longer has authority.
-fn left_out_note(import: &Import) -> Option<String> {
-    let what = Some(import.left_out.descriptions.join("; ")).filter(|what| !what.is_empty())?;
-    if import.signs_left_out {
-        return Some(format!("note: signed again: {what}"));
-    }
-    let advice = if import.can_repair { ". To adopt them, repeat with --sign-again" } else { "" };
-    Some(format!(
-        "warning: left out, because a revoked or replaced key signed them: {what}{advice}"
-    ))
 }

@@ -4,18 +4,28 @@ use std::fs::{File, Permissions};
 use std::os::fd::AsFd;
 use std::os::unix::fs::{MetadataExt, PermissionsExt};
 
-use homing_api::documents::InviteRequest;
+use homing_api::documents::{InviteRequest, Invited};
 use homing_api::hint::shell_path;
-use homing_api::{ApiError, Code, HOMING};
+use homing_api::{ApiError, Apply, Code, HOMING, Plan};
 use homing_fleet::startup;
 use homing_types::PublicKey;
 use homing_types::fleet::{Ledger, Token};
+use serde::Serialize;
 
 use super::args::InviteArgs;
 use super::periods::terms;
 use super::{Context, report};
-use crate::commands::{OK, Outcome, join_flags};
+use crate::commands::{OK, Outcome, join_flags, plan};
 use crate::output;
+
+/// The JSON result of a dry run.
+#[derive(Serialize)]
+struct Foreseen {
+    #[serde(flatten)]
+    plan: Plan,
+    /// Empty, unless the invitation exists.
+    token: String,
+}
 
 pub(super) async fn run(context: &Context<'_>, args: InviteArgs) -> Outcome {
     let counter = match &args.counter {
@@ -37,13 +47,29 @@ pub(super) async fn run(context: &Context<'_>, args: InviteArgs) -> Outcome {
         peers: args.peer,
         window_s: args.period.window_s(),
         never_expires: args.period.never_expires(),
+        label: args.label,
+        apply: Apply::default(),
     };
-    let (invited, ledger) = context.admin.invite_with_ledger(&request).await?;
+    let invite = async |apply| {
+        context.admin.invite_with_ledger(&InviteRequest { apply, ..request.clone() }).await
+    };
+    if args.plan.dry_run && context.session.out.format.is_json() {
+        // The later steps of a set-up need the token for their own dry runs.
+        let (Invited { plan, token, .. }, _) = invite(Apply::DRY_RUN).await?;
+        protect_output();
+        context.session.out.value(&Foreseen { plan: plan.unwrap_or_default(), token }, "");
+        return Ok(OK);
+    }
+    let Some((invited, ledger)) = args.plan.carry_out(context.session, invite).await? else {
+        return Ok(OK);
+    };
+
     let invitation = &invited.invitation;
     protect_output();
     context.session.out.value(&invited, &invited.token);
     context.advise(&format!(
-        "Invitation {:.10} to fleet {} {}.\nKeep the token secret. On each agent: homing up --join TOKEN",
+        "{} {:.10} to fleet {} {}.\nKeep the token secret. On each agent: homing up --join TOKEN",
+        if invited.changed { "Invitation" } else { "unchanged: invitation" },
         invitation.id,
         invitation.fleet,
         terms(invitation, invited.lasting)
@@ -53,11 +79,7 @@ pub(super) async fn run(context: &Context<'_>, args: InviteArgs) -> Outcome {
         context
             .advise(&format!("note: added relay {relay} to fleet {fleet}; all members may use it"));
     }
-    if request.name.is_none() {
-        for text in context.admin.free_names(&ledger).await {
-            context.advise(&format!("note: {text}"));
-        }
-    }
+    plan::remark(context.session, invited.plan.as_ref());
     let token = startup::parse_token(&invited.token)?;
     let is_confirming_here = context.daemon.is_some() && context.has_own_keys;
     if let Some(note) =

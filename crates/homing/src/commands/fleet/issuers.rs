@@ -2,7 +2,7 @@
 
 use std::path::Path;
 
-use homing_api::HOMING;
+use homing_api::{HOMING, Plan};
 use homing_fleet::oidc::{IssuerRule, TOKEN_FILE_VARIABLE, TrustIssuer};
 use serde::Serialize;
 
@@ -23,6 +23,7 @@ struct Signed<'a> {
     rule: &'a IssuerRule,
     changed: bool,
     published: bool,
+    plan: Option<&'a Plan>,
 }
 
 /// The `homing.fleet_issuers/v1` result.
@@ -42,10 +43,18 @@ pub(super) async fn trust(context: &Context<'_>, args: IssuerArgs) -> Outcome {
         None => {}
     }
     request.authorities = args.ca.map(|file| read_input(&file, FILE_BYTES_MAX)).transpose()?;
-    let trusted = context.admin.trust_issuer(context.fleet.as_deref(), &request).await?;
-    let (rule, changed, published) =
-        (&trusted.rule, trusted.change.changed, trusted.change.published);
-    let signed = Signed { schema: "homing.fleet_issuer/v1", rule, changed, published };
+    let trust = async |apply| {
+        let mut request = request.clone();
+        request.apply = apply;
+        context.admin.trust_issuer(context.fleet.as_deref(), &request).await
+    };
+    let Some((change, trusted)) = args.plan.carry_out(context.session, trust).await? else {
+        return Ok(OK);
+    };
+
+    let rule = trusted.rule.as_ref().expect("only a dry run lacks the rule");
+    let (changed, published, plan) = (change.changed, change.published, change.plan.as_ref());
+    let signed = Signed { schema: "homing.fleet_issuer/v1", rule, changed, published, plan };
     context.session.out.value(&signed, &rule.join);
     context.advise(&format!(
         "Invitation {:.10} to fleet {} {} tokens of {} for this audience:\n  {}\nThe code is not \
@@ -56,7 +65,7 @@ pub(super) async fn trust(context: &Context<'_>, args: IssuerArgs) -> Outcome {
         rule.issuer,
         rule.audience
     ));
-    Report::new(context, &trusted.change).print_notes();
+    Report::new(context, &change).print_notes();
     match trusted.ward {
         Some(_) if rule.keys == "pinned" => {}
         Some(id) => context.advise(&format!(

@@ -7,17 +7,25 @@ use homing_fleet::expect_fleet;
 
 use super::Context;
 use crate::commands::join_flags::{self, JoinFlags};
+use crate::commands::plan::{self, PlanFlags};
 use crate::commands::service::lifecycle;
 use crate::commands::start::StartArgs;
-use crate::commands::{OK, Outcome};
+use crate::commands::{OK, Outcome, up};
 
-pub(super) async fn run(context: &Context<'_>, join: JoinFlags) -> Outcome {
+pub(super) async fn run(context: &Context<'_>, mut join: JoinFlags, flags: &PlanFlags) -> Outcome {
     let session = context.session;
+    join.apply = flags.to_apply();
     let start = StartArgs { join, ..StartArgs::default() };
     if let Some(token) = start.join.credential()? {
         expect_fleet(token.ledger(), context.fleet.as_deref())?;
     }
     let is_new = context.daemon.is_none();
+    if flags.dry_run {
+        let planned = if is_new { up::starting() } else { start.join.foresee(session).await? };
+        plan::print(session, &planned);
+        return Ok(OK);
+    }
+
     if is_new {
         start.prepare(session)?;
         lifecycle::start(session, &start, &[]).await?;
@@ -40,13 +48,17 @@ pub(super) async fn run(context: &Context<'_>, join: JoinFlags) -> Outcome {
     Ok(OK)
 }
 
-pub(super) async fn leave(context: &Context<'_>) -> Outcome {
+pub(super) async fn leave(context: &Context<'_>, flags: &PlanFlags) -> Outcome {
     let session = context.session;
     let client = session.client()?;
     let ledger = context.admin.ledger(context.fleet.as_deref()).await;
-    let done = client.leave_fleet(&LeaveFleet { fleet: context.fleet.clone() }).await?;
+    let leave =
+        async |apply| client.leave_fleet(&LeaveFleet { fleet: context.fleet.clone(), apply }).await;
+    let Some(done) = flags.carry_out(session, leave).await? else { return Ok(OK) };
+
     let what = if done.changed { "left the fleet" } else { "this agent is not a member" };
     session.out.result(&done, Vec::new, || format!("{} {what}\n", session.out.mark(done.changed)));
+    plan::remark(session, done.plan.as_ref());
     let key = ledger.ok().map(|ledger| context.admin.keyring().key_file(ledger.name()));
     if let Some(folder) = key.as_ref().filter(|key| key.exists()).and_then(|key| key.parent()) {
         context.advise(&format!(

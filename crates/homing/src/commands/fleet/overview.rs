@@ -110,13 +110,14 @@ fn text(details: &FleetDetails, ledger: &Ledger, members: &[FleetMember]) -> Str
     }));
     let table = Table::of(&invitations)
         .column("INVITATION", |s| format!("{:.10}", s.invitation.id))
+        .list("LABEL", |s| &s.invitation.label)
         .column("TAGS", |s| s.invitation.tags.join(","))
         .list("NAME", |s| &s.invitation.name)
         .column("USES", uses)
         .column("STATE", state)
         .list("MEMBERS", member_count)
         .list("THEY STAY", stay)
-        .optional(&["USES", "NAME"]);
+        .optional(&["LABEL", "USES", "NAME"]);
     let gap = if invitations.is_empty() { "" } else { "\n" };
     fields(&pairs) + gap + &table.render_or("")
 }

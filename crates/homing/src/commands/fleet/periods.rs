@@ -2,21 +2,23 @@
 
 use std::io::IsTerminal;
 
-use homing_api::HOMING;
 use homing_api::fleet_admin::{CloseInvitation, ExtendInvitation};
 use homing_api::fleets::Invitation;
+use homing_api::{Apply, HOMING};
 use homing_types::fleet::limits::NEVER;
 
 use super::args::PeriodArgs;
 use super::invite::protect_output;
 use super::report::{Report, report};
 use super::{Context, invitation_argument};
+use crate::commands::plan::PlanFlags;
 use crate::commands::{OK, Outcome};
 
 pub(super) async fn extend(
     context: &Context<'_>,
     invitation: String,
     period: &PeriodArgs,
+    flags: &PlanFlags,
 ) -> Outcome {
     let request = ExtendInvitation {
         fleet: context.fleet.clone(),
@@ -24,8 +26,12 @@ pub(super) async fn extend(
         lifetime_s: period.lifetime_s(),
         window_s: period.window_s(),
         never_expires: period.never_expires(),
+        apply: Apply::default(),
     };
-    let extended = context.admin.extend(&request).await?;
+    let extend =
+        async |apply| context.admin.extend(&ExtendInvitation { apply, ..request.clone() }).await;
+    let Some(extended) = flags.carry_out(context.session, extend).await? else { return Ok(OK) };
+
     let (out, invitation) = (context.session.out, &extended.invitation);
     let ledger =
         context.admin.ledger(context.fleet.as_deref().or(Some(invitation.fleet.as_str()))).await?;
@@ -55,10 +61,14 @@ pub(super) async fn extend(
     Ok(OK)
 }
 
-pub(super) async fn close(context: &Context<'_>, invitation: String) -> Outcome {
+pub(super) async fn close(context: &Context<'_>, invitation: String, flags: &PlanFlags) -> Outcome {
     let invitation = invitation_argument(invitation);
-    let request = CloseInvitation { fleet: context.fleet.clone(), invitation };
-    let change = context.admin.close(&request).await?;
+    let close = async |apply| {
+        let (fleet, invitation) = (context.fleet.clone(), invitation.clone());
+        context.admin.close(&CloseInvitation { fleet, invitation, apply }).await
+    };
+    let Some(change) = flags.carry_out(context.session, close).await? else { return Ok(OK) };
+
     report(context, &change, "closed the invitation to new members");
     context.advise(&format!(
         "Its members stay as long as they would have; unconfirmed ones end with the join window. To \

@@ -8,7 +8,7 @@ use homing_api::documents::TestPolicy;
 use homing_api::fleets::{FleetChange, SetPolicy};
 use homing_api::hint::shell_path;
 use homing_api::{ApiError, Code, HOMING};
-use homing_fleet::{Daemon, PolicyReview, describe_conflict, policy_file};
+use homing_fleet::{PolicyPlan, describe_conflict, policy_file};
 use homing_types::Name;
 use homing_types::fleet::Policy;
 use homing_types::permit::ExampleRequest;
@@ -18,7 +18,8 @@ use serde_json::json;
 use super::args::PolicyCommand;
 use super::report::report;
 use super::{Context, history, read_input};
-use crate::commands::{OK, Outcome, prompt};
+use crate::commands::plan::{self, PlanFlags};
+use crate::commands::{OK, Outcome};
 use crate::render::words;
 
 pub(super) async fn run(context: &Context<'_>, command: PolicyCommand) -> Outcome {
@@ -26,11 +27,11 @@ pub(super) async fn run(context: &Context<'_>, command: PolicyCommand) -> Outcom
         PolicyCommand::Show { at: Some(version), .. } => {
             history::show_policy(context, version).await
         }
-        PolicyCommand::Revert { number, ask } => revert(context, number, ask.yes).await,
+        PolicyCommand::Revert { number, plan } => revert(context, number, &plan).await,
         PolicyCommand::Show { overridden: false, .. } => show(context).await,
         PolicyCommand::Show { overridden: true, .. } => show_overridden(context).await,
         PolicyCommand::Edit(_) => edit(context).await,
-        PolicyCommand::Set { file, ask } => sign(context, read(&file)?, None, ask.yes).await,
+        PolicyCommand::Set { file, plan } => sign(context, read(&file)?, None, &plan).await,
         PolicyCommand::Check { file } => check(context, file).await,
         PolicyCommand::Test { from, to, service, policy, tool, method, path } => {
             let policy = policy.as_deref().map(read).transpose()?;
@@ -80,81 +81,46 @@ pub(super) async fn warn_of_conflict(context: &Context<'_>, fleet: Option<&str>)
 struct PolicyChange<'a> {
     #[serde(flatten)]
     change: &'a FleetChange,
-    #[serde(flatten)]
-    review: &'a PolicyReview,
+    warnings: Vec<String>,
+    notes: &'a [String],
+    tests_passed: usize,
 }
 
 /// An earlier policy is reviewed like a new one, because members have changed since it was written.
-async fn revert(context: &Context<'_>, version: Option<u32>, yes: bool) -> Outcome {
+async fn revert(context: &Context<'_>, version: Option<u32>, flags: &PlanFlags) -> Outcome {
     let (version, text) = context.admin.earlier_policy(context.fleet.as_deref(), version).await?;
-    sign(context, text, Some(version), yes).await
-}
-
-/// Asks before another administrator's change is undone, or fails if nobody can be asked.
-fn confirm_undoing(fleet: &Name, undone: &str) -> Result<(), ApiError> {
-    if prompt::is_possible() {
-        return prompt::confirm(&format!("{undone}. Undo that administrator's change?"));
-    }
-    Err(ApiError::new(Code::WouldUndo, "this would undo another administrator's change")
-        .why(undone)
-        .hint(format!(
-            "start from the current policy: {HOMING} fleet policy edit {fleet}; or add --yes"
-        )))
+    sign(context, text, Some(version), flags).await
 }
 
 async fn sign(
     context: &Context<'_>,
     text: String,
     earlier_version: Option<u32>,
-    yes: bool,
+    flags: &PlanFlags,
 ) -> Outcome {
-    let request = SetPolicy { fleet: context.fleet.clone(), policy: text };
-    policy_file::parse(&request.policy)?;
-    let ledger = context.admin.hear_again(context.fleet.as_deref()).await?;
-    let (policy, mut review) =
-        context.admin.review_policy(Some(&ledger), &request.policy, true).await?;
-    if !yes && let Some(undone) = context.admin.undone_by(&ledger, &policy) {
-        confirm_undoing(ledger.name(), &undone)?;
-    }
-    let change = context.admin.set_policy(&request).await?;
-    add_exceptions(context, ledger.name(), false, &mut review).await;
+    let policy = policy_file::parse(&text)?;
+    let set = async |apply| {
+        let request = SetPolicy { fleet: context.fleet.clone(), policy: text.clone(), apply };
+        context.admin.set_tested_policy(&request).await
+    };
+    let Some((change, tests_passed)) = flags.carry_out(context.session, set).await? else {
+        return Ok(OK);
+    };
+
     if context.session.out.format.is_json() {
-        context.session.out.value(&PolicyChange { change: &change, review: &review }, "");
+        let plan = change.plan.clone().unwrap_or_default();
+        let (warnings, notes) = (plan.cautions(), &plan.notes);
+        let result = PolicyChange { change: &change, warnings, notes, tests_passed };
+        context.session.out.value(&result, "");
         return Ok(OK);
     }
     let what = match earlier_version {
         Some(version) => format!("the rules of policy {version} apply"),
-        None => format!("the policy has {}", summary(&policy, &review)),
+        None => format!("the policy has {}", summary(&policy, tests_passed)),
     };
     report(context, &change, &what);
-    for remark in remarks(&review) {
-        context.advise(&remark);
-    }
+    plan::remark_on_access(context.session, change.plan.as_ref());
     warn_of_conflict(context, context.fleet.as_deref()).await
-}
-
-/// Warns of the grants that exceed the policy in force, or that would ignore a draft.
-async fn add_exceptions(
-    context: &Context<'_>,
-    fleet: &Name,
-    is_draft: bool,
-    review: &mut PolicyReview,
-) {
-    if let Some(client) = context.daemon
-        && let Ok(exceptions) = client.exceptions(fleet).await
-    {
-        let named = exceptions.iter().filter(|exception| exception.exceeds || is_draft);
-        review.warnings.extend(named.map(ToString::to_string));
-    } else if context.session.home.database().exists() {
-        review.notes.push(format!(
-            "this agent's grants were not compared with the policy; once it runs: {HOMING} doctor"
-        ));
-    }
-}
-
-fn remarks(review: &PolicyReview) -> impl Iterator<Item = String> {
-    let warnings = review.warnings.iter().map(|text| format!("warning: {text}"));
-    warnings.chain(review.notes.iter().map(|text| format!("note: {text}")))
 }
 
 async fn edit(context: &Context<'_>) -> Outcome {
@@ -165,14 +131,8 @@ async fn edit(context: &Context<'_>) -> Outcome {
     let draft = draft.and_then(|draft| std::fs::write(&draft, &before.text).map(|()| draft));
     let mut draft = draft.map_err(|error| cannot_edit(error.to_string()))?;
     run_editor(draft.path())?;
-    let saved = async {
-        context.admin.hear_again(fleet).await?;
-        if context.admin.fleet_policy(fleet).await? != before {
-            let message = "the policy was changed while you were editing it";
-            return Err(ApiError::new(Code::StaleSequence, message));
-        }
-        sign(context, read(draft.path())?, None, true).await
-    };
+    let flags = PlanFlags::after_editing(before.basis);
+    let saved = async { sign(context, read(draft.path())?, None, &flags).await };
     saved.await.map_err(|error| {
         draft.disable_cleanup(true);
         let (path, fleet) = (shell_path(draft.path()), before.fleet);
@@ -216,33 +176,32 @@ async fn check(context: &Context<'_>, mut file: Option<PathBuf>) -> Outcome {
     // A file can be checked without a fleet, but a fleet that was named has to exist.
     let ledger = context.admin.ledger(fleet).await;
     let ledger = if fleet.is_some() { Some(ledger?) } else { ledger.ok() };
-    let (policy, mut review) =
-        context.admin.review_policy(ledger.as_ref(), &text, file.is_some()).await?;
-    if let Some(ledger) = &ledger {
-        context.admin.review_impact(ledger, &policy, &mut review).await;
-        add_exceptions(context, ledger.name(), file.is_some(), &mut review).await;
-    }
+    let PolicyPlan { policy, mut plan, tests_passed } =
+        context.admin.plan_policy(ledger.as_ref(), &text, file.is_some()).await?;
     let conflict = ledger.as_ref().and_then(describe_conflict);
-    review.warnings.extend(conflict.map(|text| format!("two policies conflict: {text}")));
+    plan.warnings.extend(conflict.map(|text| format!("two policies conflict: {text}")));
+
+    let warnings = plan.cautions();
     let value = json!({
         "schema": "homing.fleet_policy_check/v1", "valid": true,
         "default": policy.default, "rules": policy.rules.len(), "tests": policy.tests.len(),
-        "warnings": review.warnings, "notes": review.notes,
-        "tests_passed": review.tests_passed,
+        "warnings": warnings, "notes": plan.notes, "tests_passed": tests_passed, "plan": plan,
     });
     let out = context.session.out;
     out.result(&value, Vec::new, || {
-        let remarks: String = remarks(&review).map(|remark| remark + "\n").collect();
-        format!("{} the policy is valid: {}\n{remarks}", out.good("✓"), summary(&policy, &review))
+        let warnings = warnings.iter().map(|text| format!("warning: {text}\n"));
+        let notes = plan.notes.iter().map(|text| format!("note: {text}\n"));
+        let (summary, remarks) = (summary(&policy, tests_passed), warnings.chain(notes));
+        format!("{} the policy is valid: {summary}\n{}", out.good("✓"), String::from_iter(remarks))
     });
     Ok(OK)
 }
 
-fn summary(policy: &Policy, review: &PolicyReview) -> String {
+fn summary(policy: &Policy, tests_passed: usize) -> String {
     let rules = words::count(policy.rules.len(), "rule");
     let mut parts = vec![format!("{rules}, default {}", policy.default)];
-    let unjudged = policy.tests.len() - review.tests_passed;
-    for (count, result) in [(review.tests_passed, "passed"), (unjudged, "not judged")] {
+    let unjudged = policy.tests.len() - tests_passed;
+    for (count, result) in [(tests_passed, "passed"), (unjudged, "not judged")] {
         if count > 0 {
             parts.push(format!("{} {result}", words::count(count, "test")));
         }

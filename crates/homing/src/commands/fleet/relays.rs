@@ -15,15 +15,16 @@ pub(super) async fn run(context: &Context<'_>, command: RelayCommand) -> Outcome
     let fleet = context.fleet.clone();
     match command {
         RelayCommand::List(_) => return list(context).await,
-        RelayCommand::Add { relay, no_check } => {
+        RelayCommand::Add { relay, no_check, plan } => {
             let label = relay.authority().to_owned();
             let listed = context.admin.relays(fleet.as_deref()).await?.relays;
             let old = listed.into_iter().find(|old| old.label == label && old.relay != relay);
-            let is_poorer = old.as_ref().is_some_and(|old| {
-                (old.relay.pin.is_some() && relay.pin.is_none())
-                    || (old.relay.quic_port.is_some() && relay.quic_port.is_none())
-            });
-            let change = context.admin.add_relay(&AddFleetRelay { fleet, relay, no_check }).await?;
+            let add = async |apply| {
+                let (fleet, relay) = (fleet.clone(), relay.clone());
+                context.admin.add_relay(&AddFleetRelay { fleet, relay, no_check, apply }).await
+            };
+            let Some(change) = plan.carry_out(context.session, add).await? else { return Ok(OK) };
+
             let what = match (change.changed, &old) {
                 (false, _) => "already has relay",
                 (true, None) => "added relay",
@@ -33,17 +34,13 @@ pub(super) async fn run(context: &Context<'_>, command: RelayCommand) -> Outcome
             if change.changed {
                 advise_after_adding(context, &change.fleet, &label, old.is_some()).await?;
             }
-            if let Some(old) = old.filter(|_| is_poorer) {
-                context.advise(&format!(
-                    "note: the new URL lacks the pin or the UDP port of the old one; to go back: \
-                     {HOMING} fleet relay add '{}'",
-                    old.relay
-                ));
-            }
         }
-        RelayCommand::Trust { relay } => {
-            let (change, relays) =
-                context.admin.trust_relays(fleet.as_deref(), relay.as_deref()).await?;
+        RelayCommand::Trust { relay, plan } => {
+            let (fleet, relay) = (fleet.as_deref(), relay.as_deref());
+            let trust = async |apply| context.admin.trust_relays(fleet, relay, &apply).await;
+            let Some((change, relays)) = plan.carry_out(context.session, trust).await? else {
+                return Ok(OK);
+            };
             let names: Vec<_> = relays.iter().map(RelayRef::authority).collect();
             let verb = if names.len() == 1 { "looks" } else { "look" };
             report(
@@ -52,19 +49,23 @@ pub(super) async fn run(context: &Context<'_>, command: RelayCommand) -> Outcome
                 &format!("relay {} {verb} after the fleet", names.join(" and ")),
             );
         }
-        RelayCommand::Complete => {
-            let change = context.admin.declare_complete(fleet.as_deref()).await?;
+        RelayCommand::Complete(plan) => {
+            let declare =
+                async |apply| context.admin.declare_complete(fleet.as_deref(), &apply).await;
+            let Some(change) = plan.carry_out(context.session, declare).await? else {
+                return Ok(OK);
+            };
             report(context, &change, "the list of members counts as complete");
         }
-        RelayCommand::Remove { relay } => {
-            let request = RemoveFleetRelay { fleet, relay };
-            let change = context.admin.remove_relay(&request).await?;
-            report(context, &change, &format!("removed relay {}", request.relay));
-            context.advise(
-                "A host whose token names only this relay needs it to join, or to return after an \
-                 absence. Keep it running for them, or give them a new token. An agent that was \
-                 started with it as --relay keeps it only if it has peers outside the fleet.",
-            );
+        RelayCommand::Remove { relay, plan } => {
+            let remove = async |apply| {
+                let (fleet, relay) = (fleet.clone(), relay.clone());
+                context.admin.remove_relay(&RemoveFleetRelay { fleet, relay, apply }).await
+            };
+            let Some(change) = plan.carry_out(context.session, remove).await? else {
+                return Ok(OK);
+            };
+            report(context, &change, &format!("removed relay {relay}"));
         }
     }
     Ok(OK)

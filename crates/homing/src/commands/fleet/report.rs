@@ -5,7 +5,7 @@ use homing_api::fleets::FleetChange;
 use homing_fleet::{Delivery, Receipt};
 
 use super::Context;
-use crate::output;
+use crate::commands::plan;
 use crate::render::words;
 
 /// A change, and what publishing it has brought to light.
@@ -26,16 +26,8 @@ pub(super) fn report(context: &Context<'_>, change: &FleetChange, what: &str) {
 /// Says if the fleet has not been heard, after a change that works without being published.
 pub(super) fn unheard(context: &Context<'_>) {
     let delivery = context.admin.take_delivery();
-    print_repairs(&delivery);
     for silence in &delivery.silences {
         context.advise(&format!("note: the fleet has not been heard; {silence}"));
-    }
-}
-
-/// Says what else was signed or dropped. That must not be hidden from a script's log either.
-fn print_repairs(delivery: &Delivery) {
-    for note in &delivery.notes {
-        output::inform(&format!("note: {note}"));
     }
 }
 
@@ -61,7 +53,7 @@ impl<'a> Report<'a> {
 
     /// Says who has the change, or how it can reach the fleet.
     pub(super) fn print_notes(&self) {
-        print_repairs(&self.delivery);
+        plan::remark(self.context.session, self.change.plan.as_ref());
         let Delivery { receipts, silences, is_held_back, .. } = &self.delivery;
         let FleetChange { fleet, published, confirmed_by, changed, .. } = self.change;
         let advise = |text: &str| self.context.advise(text);

@@ -13,6 +13,7 @@ use std::time::Duration;
 use homing_api::ApiError;
 use homing_api::peers::PeerSummary;
 use homing_core::session::limits;
+use homing_node::local_listener::LocalListener;
 use homing_streams::forward::{
     ACCEPT_BACKOFF, CONNECTIONS_MAX, Report, Reports, SharedListener, State,
 };
@@ -23,7 +24,6 @@ use tokio::time::{Instant, sleep};
 
 use crate::commands::replica;
 use crate::output::{self, Output};
-use crate::pipes::address::LocalListener;
 use crate::pipes::carry::{daemon_stopped, hand_over};
 use crate::pipes::dial::{Dialer, is_transient, pause_for_retry};
 use crate::pipes::end::End;

@@ -1,9 +1,10 @@
-//! `homing key issue`: writes a new working key. It needs no daemon and no network.
+//! `homing key issue`: writes a working key, unless the file has the latest one. It needs no daemon and no network.
 
 use std::path::Path;
 
 use clap::builder::{PathBufValueParser, TypedValueParser};
 use clap::{Args, ValueEnum};
+use homing_api::agent::HealthItem;
 use homing_api::{ApiError, Code, HOMING};
 use homing_home::identity_file::{self, IdentityFileError};
 use homing_os::clock;
@@ -24,6 +25,9 @@ use crate::session::{Session, api_error};
 pub(crate) struct IssueArgs {
     #[command(flatten)]
     root: RootArgs,
+    /// Replace the key even if the file has the latest one
+    #[arg(long)]
+    renew: bool,
     /// Treat all earlier keys as stolen: void their grants and replace the derived keys
     #[arg(long)]
     stolen: bool,
@@ -53,7 +57,45 @@ pub(super) async fn run(session: &Session, args: &IssueArgs) -> Outcome {
     check_arguments(session, args, path)?;
     let known = identity_file::load(path).ok().map(|key| key.node_id());
     let root = args.root.load(known.or_else(|| super::home_owner(session)))?;
+    if let Some(key) = latest_at(session, args, path, root.public().node_id()).await? {
+        let restart_needed = super::needs_restart(session, &key, path).await;
+        let facts = KeyFacts::of(&key, path, Some(false));
+        let done = Issue { key: facts, restart_needed, exposed: Vec::new() };
+        return session.finish(&done, || vec![key.node_id().to_string()], || {
+            let (facts, restart) = (done.key.text(), super::restart_line(restart_needed));
+            format!("unchanged: the file has a working key; to replace it, add --renew\n{facts}{restart}")
+        });
+    }
     write(session, args, path, &root).await
+}
+
+/// Returns the key at `path` if nothing speaks for another one, so that a set-up can run twice.
+async fn latest_at(
+    session: &Session,
+    args: &IssueArgs,
+    path: &Path,
+    id: NodeId,
+) -> Result<Option<IdentityKey>, ApiError> {
+    if args.renew || args.stolen || files::is_stream(path) {
+        return Ok(None);
+    }
+    // This fails for a key that others can read, which is replaced.
+    let Ok(key) = identity_file::load(path) else { return Ok(None) };
+    if key.node_id() != id || key.certificate().is_none() {
+        return Ok(None);
+    }
+
+    // Only a running agent hears of a key that another machine has issued.
+    let info = async { session.client()?.info().await }.await;
+    let is_outdated =
+        |item: &HealthItem| ["key_replaced", "key_epoch_missed"].contains(&&*item.code);
+    let is_refused = info.is_ok_and(|it| it.node_id == id && it.health.iter().any(is_outdated))
+        && !super::needs_restart(session, &key, path).await;
+
+    let latest = history::predecessor(&session.home, id, [&key])?;
+    let epoch = latest.epoch.max(Generation(args.epoch.unwrap_or_default()));
+    let is_latest = key.generation() >= latest.generation && key.epoch() >= epoch;
+    Ok((is_latest && !is_refused).then_some(key))
 }
 
 /// Issues a key from `root`, and writes it to `path`.

@@ -10,6 +10,7 @@ use std::path::Path;
 use data_encoding::{HEXLOWER, HEXLOWER_PERMISSIVE};
 use homing_api::{ApiError, Code};
 use homing_home::identity_file;
+use homing_os::text_file;
 use sha2::{Digest, Sha256};
 use zeroize::Zeroizing;
 
@@ -19,8 +20,19 @@ use crate::session::Session;
 
 pub(super) const PREFIX: &str = "homing-owner-1-";
 const CHECKSUM_BYTES: usize = 4;
+/// Room for notes around the secret.
+const FILE_BYTES_MAX: u64 = 64 * 1_024;
 
 pub(super) fn create(session: &Session, path: &Path) -> Outcome {
+    let file = path.display().to_string();
+    let schema = "homing.owner_secret/v1";
+    let result =
+        |changed: bool| serde_json::json!({"schema": schema, "file": file, "changed": changed});
+    if !files::is_stream(path) && has_secret(path) {
+        let text = || format!("unchanged: {file} has an owner secret\n");
+        return session.finish(&result(false), || vec![file.clone()], text);
+    }
+
     let secret = Zeroizing::new(identity_file::random_seed());
     let bytes = Zeroizing::new([secret.as_slice(), &checksum(&secret)].concat());
     let text = Zeroizing::new(format!("{PREFIX}{}\n", *Zeroizing::new(HEXLOWER.encode(&bytes))));
@@ -34,9 +46,12 @@ pub(super) fn create(session: &Session, path: &Path) -> Outcome {
     }
     files::expect_outside(session, path)?;
     files::create(path, text.as_bytes())?;
-    let file = path.display().to_string();
-    let made = serde_json::json!({"schema": "homing.owner_secret/v1", "file": file});
-    session.finish(&made, || vec![file], || summary)
+    session.finish(&result(true), || vec![file.clone()], || summary)
+}
+
+fn has_secret(path: &Path) -> bool {
+    let text = text_file::read(path, FILE_BYTES_MAX).map(Zeroizing::new);
+    text.is_ok_and(|text| parse(&text).is_ok())
 }
 
 pub(super) fn parse(text: &str) -> Result<Zeroizing<[u8; 32]>, ApiError> {

@@ -6,14 +6,14 @@ use std::os::unix::fs::PermissionsExt;
 use std::path::{Path, PathBuf};
 
 use clap::Args;
-use homing_api::documents::{Exposed, ServiceOptions};
+use homing_api::documents::Exposed;
 use homing_api::exposures::Target;
 use homing_api::{ApiError, Code};
 use homing_types::{Service, ServiceProtocol};
 
-use crate::commands::Outcome;
 use crate::commands::expose::own_name;
 use crate::commands::exposing::{ExposeOutput, ExposingArgs};
+use crate::commands::{OK, Outcome};
 use crate::session::Session;
 
 #[derive(Debug, Args)]
@@ -51,17 +51,13 @@ pub(super) async fn run(session: &Session, args: &ExposeArgs) -> Outcome {
         }
     }
     request.target.check()?;
-    let options = request.options.clone();
-    let (exposed, hold) =
-        args.options.expose_speaking(session, request, ServiceProtocol::Mcp).await?;
-    hold.during(show(session, &exposed, &options)).await
+    let exposed = args.options.expose_speaking(session, request, ServiceProtocol::Mcp).await?;
+    let Some((exposed, hold)) = exposed else { return Ok(OK) };
+    hold.during(show(session, &exposed)).await
 }
 
-async fn show(
-    session: &Session,
-    exposed: &Exposed,
-    options: &ServiceOptions,
-) -> Result<(), ApiError> {
+async fn show(session: &Session, exposed: &Exposed) -> Result<(), ApiError> {
+    let options = &exposed.service.options;
     report(session, &own_name(session).await?, exposed).await;
     if options.sticky {
         session

@@ -5,11 +5,13 @@
 use std::path::Path;
 use std::time::Duration;
 
+use homing_api::Apply;
 use homing_api::documents::{
     ApproveRequest, ExposeRequest, Exposed, FindRequest, HandshakeRequest,
 };
 use homing_api::exposures::{Target, UnexposeRequest};
 use homing_api::shown::{self, Reader};
+use homing_api::trust::PeerRequest;
 use homing_api::{ApiError, Client, Code};
 use homing_mcp_client::names::service;
 use homing_mcp_client::server::CallParams;
@@ -127,12 +129,12 @@ impl Tools {
             "doctor" => json!(client.doctor().await?),
             "handshake" => self.handshake(params.arguments()?).await?,
             "approve" => self.approve(params.arguments()?).await?,
-            "reject" => json!(client.reject(&peer()?).await?),
-            "revoke" => json!(client.revoke(&peer()?).await?),
+            "reject" => json!(client.reject(&PeerRequest::of(peer()?)).await?),
+            "revoke" => json!(client.revoke(&PeerRequest::of(peer()?)).await?),
             "expose" => json!(expose(client, params.arguments()?).await?),
             "unexpose" => {
                 let name = service(&params.arguments::<Unexpose>()?.name)?;
-                json!(client.unexpose(&UnexposeRequest { name }).await?)
+                json!(client.unexpose(&UnexposeRequest { name, apply: Apply::default() }).await?)
             }
             other => return Err(ApiError::new(Code::NotFound, format!("unknown tool {other}"))),
         })
@@ -149,6 +151,7 @@ impl Tools {
         let Handshake { peer, reason, offer, services: names, lifetime_s, beyond_policy } = what;
         let (services, offer) = (services(names)?, services(offer)?);
         let request = HandshakeRequest {
+            apply: Apply::default(),
             peer,
             reason,
             services,

@@ -2,18 +2,23 @@
 
 use homing_api::documents::{Standing, TrustChange, TrustEntry};
 use homing_api::peers::PeerSummary;
-use homing_api::trust::{GrantEffect, ServiceLimits, TrustState};
-use homing_api::{ApiError, HOMING, Stamp};
+use homing_api::trust::{GrantEffect, PeerRequest, ServiceLimits, TrustState};
+use homing_api::{ApiError, HOMING};
 use homing_fleet::Daemon;
-use homing_types::{Name, NodeId, Service};
+use homing_types::{Name, Service};
 
 use super::print_change;
+use crate::commands::plan::PlanFlags;
 use crate::commands::{OK, Outcome};
 use crate::render::words;
 use crate::session::Session;
 
-pub(super) async fn reset(session: &Session, peer: &str) -> Outcome {
-    let change = session.client()?.trust_reset(peer).await?;
+pub(super) async fn reset(session: &Session, peer: &str, flags: &PlanFlags) -> Outcome {
+    let reset = async |apply| {
+        session.client()?.trust_reset(&PeerRequest { peer: peer.to_owned(), apply }).await
+    };
+    let Some(change) = flags.carry_out(session, reset).await? else { return Ok(OK) };
+
     let (name, id) = (change.peer.label(), change.peer.node_id.to_string());
     print_change(session, &change, |c| {
         if c.standing.is_member() {
@@ -140,32 +145,4 @@ pub(crate) async fn report_at_join(session: &Session, fleet: &Name) -> Result<()
         ));
     }
     Ok(())
-}
-
-/// Reports the grants that outlive the removal of these members.
-pub(crate) async fn report_outliving(session: &Session, removed: &[NodeId]) {
-    match async { session.client()?.trust_list().await }.await {
-        Ok(list) => {
-            let now = Stamp::now().0;
-            let concerned = list.entries.iter().filter(|e| removed.contains(&e.peer.node_id));
-            for entry in concerned.filter(|entry| entry.outlives_membership(now)) {
-                let services = entry.ours.as_ref().and_then(|ours| ours.services.as_deref());
-                // Programs that read JSON need this warning too, so it is not left out for them.
-                crate::output::inform(&format!(
-                    "warning: {} keeps a grant of this agent beyond the policy (allowed: {}). To \
-                     end it: {HOMING} trust revoke {} --yes",
-                    entry.peer.label(),
-                    words::scope(services),
-                    entry.peer.node_id.fmt_short()
-                ));
-            }
-        }
-        Err(_) => session.out.advise(&format!(
-            "note: this agent's own grants were not checked; once it runs: {HOMING} trust list"
-        )),
-    }
-    session.out.advise(
-        "note: other members may hold grants beyond the policy, which outlive a removal; \
-         `homing trust list` on each shows them",
-    );
 }

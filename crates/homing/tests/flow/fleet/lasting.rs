@@ -356,8 +356,10 @@ fn after_a_theft_a_job_is_shown_what_the_stolen_key_saved() {
     let boot = |flags: &[&str]| {
         let home = site.clock.home();
         let key = home.path("identity.json").display().to_string();
-        site.laptop
-            .json(&[&["key", "issue", "job", "--root", &secret, "--output", &key], flags].concat());
+        site.laptop.json(
+            &[&["key", "issue", "job", "--renew", "--root", &secret, "--output", &key], flags]
+                .concat(),
+        );
         up(&home, &["--hostname", "job", "--join", &site.token]);
         home
     };

@@ -252,7 +252,7 @@ fn an_administrator_does_not_undo_another_ones_policy_unasked() {
     let old = write(&second, "old.toml", &rules(&["tag:admin", "tag:intern", "tag:db"]));
     let error = second.failure(&["fleet", "policy", "set", &old]);
     assert_eq!(error["code"], "would_undo");
-    assert!(text(&error["why"]).contains("adds: \"allow all from tag:intern"), "{error}");
+    assert!(text(&error["why"]).contains("add \"allow all from tag:intern"), "{error}");
     set_policy(&second, &rules(&["tag:admin", "tag:db"]));
     assert_eq!(admin.failure(&["fleet", "policy", "set", &closed])["code"], "would_undo");
     assert_eq!(admin.json(&["fleet", "policy", "set", &closed, "--yes"])["changed"], true);

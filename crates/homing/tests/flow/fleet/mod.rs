@@ -1,11 +1,13 @@
 //! Tests fleets with real daemons. This file has the shared setup.
 
 mod absences;
+mod ansible;
 mod attestation;
 mod checkpoints;
 mod choosing;
 mod clock;
 mod copies;
+mod databases;
 mod explain;
 mod failing;
 mod fan;
@@ -29,6 +31,7 @@ mod names;
 mod oidc;
 mod openings;
 mod own_services;
+mod plans;
 mod policy;
 mod posts;
 mod relays;
@@ -42,6 +45,7 @@ mod runs;
 mod scale;
 mod search;
 mod sessions;
+mod set_up;
 mod shares;
 mod slow_disks;
 mod tags;

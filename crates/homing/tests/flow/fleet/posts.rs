@@ -90,6 +90,6 @@ fn worker(admin: &Home, name: &str) -> (Home, Server) {
     (home, server)
 }
 
-fn client(home: &Home) -> Client {
+pub(super) fn client(home: &Home) -> Client {
     Client::of_gateway(text(&home.json(&["info"])["gateway"]["listen"]).parse().unwrap())
 }

@@ -12,7 +12,7 @@ fn a_removed_member_returns_only_when_it_is_readmitted() {
     let id = worker.node_id();
     until_members(admin, 2);
     assert_eq!(admin.json(&["fleet", "remove", "worker"])["removed"], json!([id]));
-    assert_eq!(admin.json(&["fleet", "remove", &id])["changed"], true, "it is always signed");
+    assert_eq!(admin.json(&["fleet", "remove", &id])["changed"], false);
     until_state(&worker, "removed");
     let refused = worker.failure(&["fleet", "join", &invite(admin, &[])]);
     let command = format!("homing fleet readmit {id} --fleet research");

@@ -9,7 +9,7 @@ import os
 import weakref
 from collections.abc import Awaitable, Callable, Iterable
 from pathlib import Path
-from typing import Any, Protocol
+from typing import Any, Protocol, TypedDict
 
 from .. import _sidecar, errors
 from .._api import Api, Request
@@ -27,6 +27,17 @@ class HasNodeId(Protocol):
 Peer = str | HasNodeId
 """A name, address or node ID, or any object with a `node_id`, such as `message.sender`."""
 FilePath = str | os.PathLike[str]
+
+
+class Apply(TypedDict, total=False):
+    """The options of every change to a fleet, a service, a share or a grant."""
+
+    dry_run: bool
+    """Only work out the change. The result's `plan` says what it would do."""
+    basis: str
+    """The `basis` of a reviewed plan. If the state has moved on, that raises `StaleSequence`."""
+    force: bool
+    """Consent to what the plan `undoes`. Otherwise that raises `WouldUndo`."""
 
 
 class Operations:

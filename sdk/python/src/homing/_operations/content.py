@@ -41,6 +41,10 @@ class ContentOperations(Operations):
         """Lists this agent's references and those it keeps for others."""
         return await self._call(models.ReferenceList, get("/v1/references"))
 
+    async def known_references(self) -> models.ReferenceList:
+        """Lists the references as they were last counted, without asking any keeper."""
+        return await self._call(models.ReferenceList, get("/v1/references/known"))
+
     async def publish_reference(
         self,
         name: str,

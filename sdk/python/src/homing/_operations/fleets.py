@@ -1,10 +1,11 @@
 """Fleets. `fleet` is a name or ID, and can be omitted if the agent knows only one."""
 
 from collections.abc import Iterable
+from typing import Unpack
 
 from .. import models
 from .._api import get, post
-from .base import Operations, Peer, identify, seconds, strings
+from .base import Apply, Operations, Peer, identify, seconds, strings
 
 
 class FleetOperations(Operations):
@@ -12,30 +13,43 @@ class FleetOperations(Operations):
         """Lists the fleets that this agent has joined or can sign for."""
         return await self._call(models.FleetList, get("/v1/fleets"))
 
-    async def create_fleet(self, name: str, *, policy: str | None = None) -> models.Fleet:
+    async def create_fleet(
+        self, name: str, *, policy: str | None = None, **apply: Unpack[Apply]
+    ) -> models.Fleet:
         """Creates a fleet and joins it. Without a TOML policy, all members reach each other."""
-        return await self._call(models.Fleet, post("/v1/fleets", name=name, policy=policy))
+        return await self._call(models.Fleet, post("/v1/fleets", name=name, policy=policy, **apply))
 
     async def join_fleet(
-        self, token: str, *, ephemeral: bool = False, offer: Iterable[str | int] | None = None
+        self,
+        token: str,
+        *,
+        ephemeral: bool = False,
+        offer: Iterable[str | int] | None = None,
+        **apply: Unpack[Apply],
     ) -> models.Fleet:
         """Joins a fleet. An ephemeral member disappears from lists soon after it stops.
 
         With `offer`, members may use only those services. The result's `opens` says what is open.
         """
-        request = post("/v1/fleets/join", token=token, ephemeral=ephemeral, offer=strings(offer))
+        request = post(
+            "/v1/fleets/join", token=token, ephemeral=ephemeral, offer=strings(offer), **apply
+        )
         return await self._call(models.Fleet, request)
 
     async def fleet_offer(
-        self, services: Iterable[str | int] | None = None, *, fleet: str | None = None
+        self,
+        services: Iterable[str | int] | None = None,
+        *,
+        fleet: str | None = None,
+        **apply: Unpack[Apply],
     ) -> models.FleetOffer:
         """Says what members can reach here, after limiting it to `services` if they are given."""
-        request = post("/v1/fleets/offer", services=strings(services), fleet=fleet)
+        request = post("/v1/fleets/offer", services=strings(services), fleet=fleet, **apply)
         return await self._call(models.FleetOffer, request)
 
-    async def leave_fleet(self, fleet: str | None = None) -> models.Done:
+    async def leave_fleet(self, fleet: str | None = None, **apply: Unpack[Apply]) -> models.Done:
         """Leaves a fleet."""
-        return await self._call(models.Done, post("/v1/fleets/leave", fleet=fleet))
+        return await self._call(models.Done, post("/v1/fleets/leave", fleet=fleet, **apply))
 
     async def fleet_members(self, fleet: str | None = None) -> models.FleetMembers:
         """Lists the known members."""
@@ -70,10 +84,13 @@ class FleetOperations(Operations):
         peers: Iterable[str] = (),
         window: float | None = None,
         never_expires: bool = False,
+        label: str | None = None,
+        **apply: Unpack[Apply],
     ) -> models.Invited:
         """Creates a secret invitation token. `homing fleet invite --help` explains the options.
 
         Agents can join during `window` and then stay, unless `lifetime` ends them with the token.
+        The same request with the same `label` returns the same token, and changes nothing.
         """
         request = post(
             "/v1/fleets/invite",
@@ -91,6 +108,8 @@ class FleetOperations(Operations):
             peers=strings(peers),
             window_s=seconds(window),
             never_expires=never_expires or None,
+            label=label,
+            **apply,
         )
         return await self._call(models.Invited, request)
 
@@ -102,6 +121,7 @@ class FleetOperations(Operations):
         window: float | None = None,
         lifetime: float | None = None,
         never_expires: bool = False,
+        **apply: Unpack[Apply],
     ) -> models.ExtendedInvitation:
         """Extends an invitation by its ID or token. It takes one period, counted from now."""
         request = post(
@@ -111,14 +131,15 @@ class FleetOperations(Operations):
             window_s=seconds(window),
             lifetime_s=seconds(lifetime),
             never_expires=never_expires,
+            **apply,
         )
         return await self._call(models.ExtendedInvitation, request)
 
     async def close_invitation(
-        self, invitation: str, *, fleet: str | None = None
+        self, invitation: str, *, fleet: str | None = None, **apply: Unpack[Apply]
     ) -> models.FleetChange:
         """Closes an invitation to new members and keeps the existing ones."""
-        request = post("/v1/fleets/close", invitation=invitation, fleet=fleet)
+        request = post("/v1/fleets/close", invitation=invitation, fleet=fleet, **apply)
         return await self._call(models.FleetChange, request)
 
     async def assign_member(
@@ -128,33 +149,54 @@ class FleetOperations(Operations):
         name: str | None = None,
         tags: Iterable[str] | None = None,
         fleet: str | None = None,
+        **apply: Unpack[Apply],
     ) -> models.FleetChange:
         """Gives a member another name, other tags or both. `tags=[]` removes all its tags."""
         request = post(
-            "/v1/fleets/assign", member=identify(member), name=name, tags=strings(tags), fleet=fleet
+            "/v1/fleets/assign",
+            member=identify(member),
+            name=name,
+            tags=strings(tags),
+            fleet=fleet,
+            **apply,
         )
         return await self._call(models.FleetChange, request)
 
-    async def remove_member(self, member: Peer, *, fleet: str | None = None) -> models.FleetChange:
+    async def remove_member(
+        self, member: Peer, *, fleet: str | None = None, **apply: Unpack[Apply]
+    ) -> models.FleetChange:
         """Removes a member and resets its streams."""
-        request = post("/v1/fleets/remove", member=identify(member), fleet=fleet)
+        request = post("/v1/fleets/remove", member=identify(member), fleet=fleet, **apply)
         return await self._call(models.FleetChange, request)
 
-    async def readmit_member(self, member: Peer, *, fleet: str | None = None) -> models.FleetChange:
+    async def readmit_member(
+        self, member: Peer, *, fleet: str | None = None, **apply: Unpack[Apply]
+    ) -> models.FleetChange:
         """Lets a removed member return. It is specified by its node ID."""
-        request = post("/v1/fleets/readmit", member=identify(member), fleet=fleet)
+        request = post("/v1/fleets/readmit", member=identify(member), fleet=fleet, **apply)
         return await self._call(models.FleetChange, request)
 
     async def revoke_invitation(
-        self, invitation: str, *, fleet: str | None = None, stolen: bool = False
+        self,
+        invitation: str,
+        *,
+        fleet: str | None = None,
+        stolen: bool = False,
+        keep_members: bool = False,
+        **apply: Unpack[Apply],
     ) -> models.FleetChange:
         """Revokes an invitation by its ID or token, and removes everyone who used it.
 
         It also takes the name of a delegate or a trusted relay. The members that a relay confirmed
-        stay; if its key was `stolen`, only the listed ones do.
+        stay; if its key was `stolen`, only the listed ones do. A delegate's stay with `keep_members`.
         """
         request = post(
-            "/v1/fleets/revoke", invitation=invitation, fleet=fleet, stolen=stolen or None
+            "/v1/fleets/revoke",
+            invitation=invitation,
+            fleet=fleet,
+            stolen=stolen or None,
+            keep_members=keep_members or None,
+            **apply,
         )
         return await self._call(models.FleetChange, request)
 
@@ -167,34 +209,43 @@ class FleetOperations(Operations):
         return await self._call(models.FleetRelays, get("/v1/fleets/relays", fleet=fleet))
 
     async def add_fleet_relay(
-        self, relay: str, *, fleet: str | None = None, no_check: bool = False
+        self,
+        relay: str,
+        *,
+        fleet: str | None = None,
+        no_check: bool = False,
+        **apply: Unpack[Apply],
     ) -> models.FleetChange:
         """Adds a relay by its URL, or replaces the one with the same host and port."""
-        request = post("/v1/fleets/relays", relay=relay, fleet=fleet, no_check=no_check)
+        request = post("/v1/fleets/relays", relay=relay, fleet=fleet, no_check=no_check, **apply)
         return await self._call(models.FleetChange, request)
 
     async def remove_fleet_relay(
-        self, relay: str, *, fleet: str | None = None
+        self, relay: str, *, fleet: str | None = None, **apply: Unpack[Apply]
     ) -> models.FleetChange:
         """Removes a relay by its URL or its host and port, unless it is the last one."""
-        request = post("/v1/fleets/relays/remove", relay=relay, fleet=fleet)
+        request = post("/v1/fleets/relays/remove", relay=relay, fleet=fleet, **apply)
         return await self._call(models.FleetChange, request)
 
     async def compact_fleet(
-        self, fleet: str | None = None, *, forget_before: float | None = None, force: bool = False
+        self,
+        fleet: str | None = None,
+        *,
+        forget_before: float | None = None,
+        **apply: Unpack[Apply],
     ) -> models.FleetChange:
         """Folds removals and revocations into snapshots. Forgetting old ones needs `force`."""
         age = seconds(forget_before)
-        request = post("/v1/fleets/compact", fleet=fleet, forget_before_s=age, force=force)
+        request = post("/v1/fleets/compact", fleet=fleet, forget_before_s=age, **apply)
         return await self._call(models.FleetChange, request)
 
     async def export_fleets(self) -> models.FleetLedgers:
         """Exports everything that this agent's fleets have signed."""
         return await self._call(models.FleetLedgers, get("/v1/fleets/export"))
 
-    async def apply_fleet_update(self, update: str, *, force: bool = False) -> models.FleetChange:
+    async def apply_fleet_update(self, update: str, **apply: Unpack[Apply]) -> models.FleetChange:
         """Publishes changes that were signed elsewhere. To undo anything, they need `force`."""
-        request = post("/v1/fleets/apply", update=update, force=force or None)
+        request = post("/v1/fleets/apply", update=update, **apply)
         return await self._call(models.FleetChange, request)
 
     async def check_fleet_update(self, update: str) -> models.FleetLosses:
@@ -231,10 +282,10 @@ class FleetOperations(Operations):
         return await self._call(models.FleetPolicy, get("/v1/fleets/policy", fleet=fleet))
 
     async def set_fleet_policy(
-        self, policy: str, *, fleet: str | None = None
+        self, policy: str, *, fleet: str | None = None, **apply: Unpack[Apply]
     ) -> models.FleetChange:
         """Signs and publishes an access policy, given as TOML."""
-        request = post("/v1/fleets/policy", policy=policy, fleet=fleet)
+        request = post("/v1/fleets/policy", policy=policy, fleet=fleet, **apply)
         return await self._call(models.FleetChange, request)
 
     async def test_fleet_policy(

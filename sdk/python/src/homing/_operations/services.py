@@ -8,7 +8,7 @@ import contextlib
 import functools
 import os
 from collections.abc import AsyncIterator, Awaitable, Callable, Coroutine, Mapping, Sequence
-from typing import TYPE_CHECKING, Any, Literal, cast
+from typing import TYPE_CHECKING, Any, Literal, Unpack, cast
 
 from .. import errors, models
 from .._acceptor import Acceptor, Handler
@@ -19,7 +19,7 @@ from .._resume import Opener
 from .._server import SHUTDOWN_SECONDS, Offer, Running, Server
 from .._streams import LIMIT_BYTES, Stream, StreamWriter, abort_on_cancel
 from .._tasks import Opening, cancel, countdown
-from .base import Operations, Peer, excluding, identify, milliseconds
+from .base import Apply, Operations, Peer, excluding, identify, milliseconds, seconds, strings
 
 if TYPE_CHECKING:
     import httpx
@@ -114,6 +114,8 @@ class ServiceOperations(Operations):
         shared_tasks: bool = False,
         scoped_task_lists: bool = False,
         card_path: str | None = None,
+        health_path: str | None = None,
+        peer_timeout: float | None = None,
     ) -> Opening[Server]:
         """Serves an ASGI application, with the authenticated caller in `scope["peer"]`.
 
@@ -131,6 +133,7 @@ class ServiceOperations(Operations):
         )
         options |= _if_set(interchangeable=interchangeable, shared_tasks=shared_tasks)
         options |= _if_set(scoped_task_lists=scoped_task_lists, card_path=card_path)
+        options |= _if_set(health_path=health_path, peer_timeout_s=seconds(peer_timeout))
 
         @contextlib.asynccontextmanager
         async def running() -> AsyncIterator[asyncio.Task[None]]:
@@ -185,11 +188,15 @@ class ServiceOperations(Operations):
         env: Mapping[str, str] | None = None,
         env_files: Sequence[str | os.PathLike[str]] = (),
         replace: bool = False,
+        drop: Sequence[str] = (),
         interchangeable: bool = False,
         shared_tasks: bool = False,
         scoped_task_lists: bool = False,
         card_path: str | None = None,
+        health_path: str | None = None,
+        peer_timeout: float | None = None,
         exclude: Sequence[str] = (),
+        **apply: Unpack[Apply],
     ) -> models.Exposed:
         """Exposes a local port, URL or `models.Target` until `unexpose`, like `homing expose`.
 
@@ -199,11 +206,14 @@ class ServiceOperations(Operations):
         `Name: value` lines of `header_file` are added to each request, so callers need no key.
         A command with `env` or `env_files` gets those, this program's `PATH`, and little else.
         `require` names the evidence that callers must present, such as `tpm`.
-        With `replace`, it takes the place of a different service of that name.
+        With `replace`, it changes the service of that name. The options that are not set here
+        stay, except those in `drop`, such as `"sticky"` or `"env=API_KEY"`.
         With `interchangeable`, callers list an MCP server and its replicas as one.
         With `shared_tasks`, they can list and use each other's A2A and MCP tasks.
         With `scoped_task_lists`, lists pass unfiltered: the server lists only the caller's tasks.
         `card_path` is the path and query of the server's A2A card, if that is not the usual one.
+        The service is down unless `GET` succeeds at `health_path`. With `peer_timeout`, either end
+        closes a stream once the other host has been silent for that many seconds.
         A directory hides the names, paths or patterns in `exclude`.
         """
         options = _options(
@@ -211,10 +221,11 @@ class ServiceOperations(Operations):
         )
         options |= _if_set(interchangeable=interchangeable, shared_tasks=shared_tasks)
         options |= _if_set(scoped_task_lists=scoped_task_lists, card_path=card_path)
+        options |= _if_set(health_path=health_path, peer_timeout_s=seconds(peer_timeout))
         options |= _header_file(header_file) | _requirement(require) | _variables(env, env_files)
         options |= excluding(exclude)
-        options |= {"replace": True} if replace else {}
-        request = _exposure("/v1/services", name, target, **options)
+        options |= _if_set(replace=replace, drop=strings(drop))
+        request = _exposure("/v1/services", name, target, **options, **apply)
         return await self._call(models.Exposed, request)
 
     def expose_held(
@@ -238,6 +249,8 @@ class ServiceOperations(Operations):
         shared_tasks: bool = False,
         scoped_task_lists: bool = False,
         card_path: str | None = None,
+        health_path: str | None = None,
+        peer_timeout: float | None = None,
         exclude: Sequence[str] = (),
     ) -> Opening[Server]:
         """Works like `expose`, but only until the server is closed or this program exits.
@@ -250,6 +263,7 @@ class ServiceOperations(Operations):
         )
         options |= _if_set(interchangeable=interchangeable, shared_tasks=shared_tasks)
         options |= _if_set(scoped_task_lists=scoped_task_lists, card_path=card_path)
+        options |= _if_set(health_path=health_path, peer_timeout_s=seconds(peer_timeout))
         options |= _header_file(header_file) | _requirement(require) | _variables(env, env_files)
         options |= excluding(exclude)
         return serving(self._servers.start(offer, self._exposing(offer, target, options)))
@@ -259,9 +273,21 @@ class ServiceOperations(Operations):
         request = _exposure("/v1/services/preview", name, target)
         return await self._call(models.ServicePreview, request)
 
-    async def unexpose(self, name: str | int) -> models.Done:
+    async def unexpose(self, name: str | int, **apply: Unpack[Apply]) -> models.Done:
         """Removes an exposed service and resets its streams."""
-        return await self._call(models.Done, post("/v1/services/rm", name=str(name)))
+        return await self._call(models.Done, post("/v1/services/rm", name=str(name), **apply))
+
+    async def save_forward(self, local: str | int, to: str, **apply: Unpack[Apply]) -> models.Done:
+        """Has the daemon forward a local port to `PEER/SERVICE`, also after a restart."""
+        return await self._call(models.Done, post("/v1/forwards", local=str(local), to=to, **apply))
+
+    async def forwards(self) -> models.Forwards:
+        """Lists the forwards that the daemon runs."""
+        return await self._call(models.Forwards, get("/v1/forwards"))
+
+    async def remove_forward(self, local: str | int, **apply: Unpack[Apply]) -> models.Done:
+        """Removes a saved forward and resets its connections."""
+        return await self._call(models.Done, post("/v1/forwards/rm", local=str(local), **apply))
 
     async def restart_service(self, name: str | int) -> models.Done:
         """Ends a service's processes, so that the next call starts a new one."""

@@ -1,11 +1,13 @@
 """Trust between pairs of agents."""
 
 from collections.abc import Iterable
+from typing import Unpack
 
 from .. import errors, models
 from .._api import get, post
 from .._limits import GrantLimits, encode_limits
 from .base import (
+    Apply,
     Operations,
     Peer,
     identify,
@@ -27,6 +29,7 @@ class TrustOperations(Operations):
         beyond_policy: bool = False,
         limits: GrantLimits | None = None,
         offer: Iterable[str | int] | None = None,
+        **apply: Unpack[Apply],
     ) -> models.TrustChange:
         """Requests mutual trust, by default for all services and until it is revoked.
 
@@ -45,6 +48,7 @@ class TrustOperations(Operations):
             limits=None if limits is None else encode_limits(limits),
             lifetime_s=seconds(lifetime),
             beyond_policy=beyond_policy or None,
+            **apply,
         )
         return await self._call(models.TrustChange, request)
 
@@ -62,6 +66,7 @@ class TrustOperations(Operations):
         beyond_policy: bool = False,
         limits: GrantLimits | None = None,
         terms: str | None = None,
+        **apply: Unpack[Apply],
     ) -> models.TrustChange:
         """Approves a request, or changes what a trusted peer may use, which can be `"none"`.
 
@@ -86,20 +91,27 @@ class TrustOperations(Operations):
             require=require,
             terms=terms,
             beyond_policy=beyond_policy or None,
+            **apply,
         )
         return await self._call(models.TrustChange, request)
 
-    async def reject(self, peer: Peer) -> models.TrustChange:
+    async def reject(self, peer: Peer, **apply: Unpack[Apply]) -> models.TrustChange:
         """Rejects a request."""
-        return await self._call(models.TrustChange, post("/v1/reject", peer=identify(peer)))
+        return await self._call(
+            models.TrustChange, post("/v1/reject", peer=identify(peer), **apply)
+        )
 
-    async def revoke(self, peer: Peer) -> models.TrustChange:
+    async def revoke(self, peer: Peer, **apply: Unpack[Apply]) -> models.TrustChange:
         """Revokes a peer's trust and resets its streams."""
-        return await self._call(models.TrustChange, post("/v1/trust/revoke", peer=identify(peer)))
+        return await self._call(
+            models.TrustChange, post("/v1/trust/revoke", peer=identify(peer), **apply)
+        )
 
-    async def trust_reset(self, peer: Peer) -> models.TrustChange:
+    async def trust_reset(self, peer: Peer, **apply: Unpack[Apply]) -> models.TrustChange:
         """Cancels a grant, rejection or revocation, so that the fleet's policy decides."""
-        return await self._call(models.TrustChange, post("/v1/trust/reset", peer=identify(peer)))
+        return await self._call(
+            models.TrustChange, post("/v1/trust/reset", peer=identify(peer), **apply)
+        )
 
     async def trust_list(self) -> models.TrustList:
         """Lists the trust state of all peers."""
@@ -116,6 +128,7 @@ class TrustOperations(Operations):
         lifetime: float | None = None,
         limits: GrantLimits | None = None,
         require: str | None = None,
+        **apply: Unpack[Apply],
     ) -> models.NewShare:
         """Creates a line with which one agent can borrow a service, on terms as in `approve`."""
         request = post(
@@ -124,6 +137,7 @@ class TrustOperations(Operations):
             lifetime_s=seconds(lifetime),
             limits=None if limits is None else encode_limits(limits),
             require=require,
+            **apply,
         )
         return await self._call(models.NewShare, request)
 
@@ -132,17 +146,21 @@ class TrustOperations(Operations):
         return await self._call(models.Shares, get("/v1/shares"))
 
     async def share_extend(
-        self, share: str, *, lifetime: float, service: str | None = None
+        self, share: str, *, lifetime: float, service: str | None = None, **apply: Unpack[Apply]
     ) -> models.Shares:
         """Gives the one share with this borrower, service or ID a new end."""
         request = post(
-            "/v1/shares/extend", share=share, service=service, lifetime_s=seconds(lifetime)
+            "/v1/shares/extend", share=share, service=service, lifetime_s=seconds(lifetime), **apply
         )
         return await self._call(models.Shares, request)
 
-    async def share_end(self, share: str, *, service: str | None = None) -> models.Shares:
+    async def share_end(
+        self, share: str, *, service: str | None = None, **apply: Unpack[Apply]
+    ) -> models.Shares:
         """Ends the shares with this borrower, service or ID, and resets their streams."""
-        return await self._call(models.Shares, post("/v1/shares/end", share=share, service=service))
+        return await self._call(
+            models.Shares, post("/v1/shares/end", share=share, service=service, **apply)
+        )
 
     async def borrow(self, line: str, *, timeout: float | None = None) -> models.Shares:
         """Uses a line from `share`. It opens none of this agent's services."""

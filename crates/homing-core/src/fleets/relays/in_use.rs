@@ -1,12 +1,13 @@
 //! Chooses the relays to stay connected to.
 
-use homing_core::fleets::limits::FLEET_RELAYS_USED;
 use homing_types::RelayRef;
+
+use crate::fleets::limits::FLEET_RELAYS_USED;
 
 /// Returns all configured relays, and each fleet's first [`FLEET_RELAYS_USED`] that are not down.
 ///
 /// Those that are down and come earlier are included, so that their return is noticed.
-pub(super) fn in_use(
+pub fn relays_in_use(
     configured: &[RelayRef],
     fleets: &[Vec<RelayRef>],
     is_down: impl Fn(&RelayRef) -> bool,
@@ -40,15 +41,15 @@ mod tests {
     #[test]
     fn a_relay_that_is_down_is_watched_and_the_next_takes_its_place() {
         let fleet = [relays(&[1, 2, 3, 4])];
-        assert_eq!(in_use(&[], &fleet, |_| false), relays(&[1, 2]));
-        assert_eq!(in_use(&[], &fleet, |r| *r == fleet[0][0]), relays(&[1, 2, 3]));
-        assert_eq!(in_use(&[], &fleet, |_| true), fleet[0]);
+        assert_eq!(relays_in_use(&[], &fleet, |_| false), relays(&[1, 2]));
+        assert_eq!(relays_in_use(&[], &fleet, |r| *r == fleet[0][0]), relays(&[1, 2, 3]));
+        assert_eq!(relays_in_use(&[], &fleet, |_| true), fleet[0]);
     }
 
     #[test]
     fn a_relay_is_used_once_and_as_configured() {
         let configured = vec![RelayRef { pin: Some([1; 32]), ..relays(&[2]).remove(0) }];
-        let chosen = in_use(&configured, &[relays(&[1, 2, 3]), relays(&[1, 4])], |_| false);
+        let chosen = relays_in_use(&configured, &[relays(&[1, 2, 3]), relays(&[1, 4])], |_| false);
         assert_eq!(chosen, [configured, relays(&[1, 4])].concat());
     }
 }

@@ -1,0 +1,227 @@
+//! `homing up` and `homing daemon start`: bring the agent to what its flags and settings say.
+//!
+//! ```text
+//! no daemon runs ───────────────────────────► start one
+//! a setting or the key differs ─────────────► restart it
+//! services, forwards, peers, the token ─────► change those while it runs
+//! ```
+
+use clap::Args;
+use homing_api::agent::{ConfigView, Info};
+use homing_api::{ApiError, Apply, Code, HOMING, Plan};
+use homing_home::config::RelayChoice;
+use homing_os::spelling;
+use homing_types::{Name, RelayRef};
+
+use super::drain::{self, Grace};
+use super::expose_flags::{self, ExposeFlags};
+use super::last_start::{LastStart, running_config};
+use super::launch::running;
+use super::owners::OwnerFlags;
+use super::process::lacks_flag;
+use super::start::{self, CARD, EXPOSE, Flags, StartArgs, differing};
+use super::{OK, Outcome, config, plan, public, restart};
+use crate::output;
+use crate::session::{Session, api_error};
+
+/// Start this agent, or bring it to what its flags and settings say
+#[derive(Debug, Args)]
+#[command(
+    about = "Start this agent, or bring it to what its flags and settings say",
+    after_help = help_text!("up")
+)]
+pub(crate) struct UpArgs {
+    #[command(flatten)]
+    pub(crate) start: StartArgs,
+    /// Print what would change, and change nothing
+    #[arg(long)]
+    dry_run: bool,
+}
+
+pub(crate) async fn run(session: &Session, UpArgs { start: args, dry_run }: &UpArgs) -> Outcome {
+    if *dry_run {
+        plan::print(session, &foresee(session, args).await?);
+        return Ok(OK);
+    }
+
+    let is_new_owner = args.owner.register(&session.home)?;
+    let outcome = start_or_update(session, args).await;
+    if is_new_owner && outcome.is_err() {
+        args.owner.unregister(&session.home);
+    }
+    outcome
+}
+
+async fn start_or_update(session: &Session, args: &StartArgs) -> Outcome {
+    args.prepare(session)?;
+    let daemon = match running(session).await? {
+        Some(daemon) => daemon,
+        None => match expose_flags::start(session, args).await {
+            Ok(()) => return start::report_start(session, args, &starting()).await,
+            // Another command has started the daemon first.
+            Err(error) if error.code == Code::AlreadyExists => {
+                running(session).await?.ok_or(error)?
+            }
+            Err(error) => return Err(error),
+        },
+    };
+
+    let mut plan = plan_restart(session, args, &daemon).await?;
+    if plan.changed {
+        plan.include(foresee_changes(session, args).await.unwrap_or_default());
+        output::inform(&format!("note: this has to {}", plan.changes[0]));
+        // A restart keeps the daemon's owners.
+        let next = StartArgs { owner: OwnerFlags::default(), ..args.clone() };
+        return restart::perform(session, next, Grace::default(), &plan).await;
+    }
+
+    plan.include(ExposeFlags::parse(args)?.checked()?.apply(session, &Apply::default()).await?);
+    plan.include(plan_peers(session, args)?);
+    for peer in &args.peer {
+        session.client()?.add_peer(peer).await?;
+    }
+    args.save(session).map_err(api_error)?;
+    let fleet = args.join.complete(session, false).await?;
+    plan.include(fleet.as_ref().and_then(|joined| joined.plan.clone()).unwrap_or_default());
+
+    let outcome = start::report(session, args, fleet, &plan).await?;
+    plan::remark(session, Some(&plan));
+    note_unapplied_variables(session).await?;
+    Ok(outcome)
+}
+
+/// Returns the plan of a start.
+pub(super) fn starting() -> Plan {
+    let mut plan = Plan::on(&());
+    plan.change("start the daemon");
+    plan
+}
+
+/// Works out what [`start_or_update`] would do.
+async fn foresee(session: &Session, args: &StartArgs) -> Result<Plan, ApiError> {
+    args.check(session)?;
+    let Some(daemon) = running(session).await? else {
+        ExposeFlags::parse(args)?;
+        return Ok(starting());
+    };
+
+    let mut plan = plan_restart(session, args, &daemon).await?;
+    plan.include(foresee_changes(session, args).await?);
+    Ok(plan)
+}
+
+/// Plans the changes that need no restart.
+async fn foresee_changes(session: &Session, args: &StartArgs) -> Result<Plan, ApiError> {
+    let mut plan = ExposeFlags::parse(args)?.checked()?.apply(session, &Apply::DRY_RUN).await?;
+    plan.include(plan_peers(session, args)?);
+    plan.include(args.join.foresee(session).await?);
+    Ok(plan)
+}
+
+fn plan_peers(session: &Session, args: &StartArgs) -> Result<Plan, ApiError> {
+    let setting = config::layers(session)?.settings().into_iter().find(|it| it.key == "peers");
+    let known = setting.and_then(|it| it.value).map_or_default(|list| list.to_string());
+    let known = spelling::peer_list(&known);
+
+    let mut plan = Plan::on(&known);
+    let given = spelling::peer_list(&args.peer.join(","));
+    for _ in given.iter().filter(|peer| !known.contains(peer)) {
+        plan.change("add a peer to join through");
+    }
+    Ok(plan)
+}
+
+/// Plans a restart if the running daemon needs one.
+async fn plan_restart(
+    session: &Session,
+    args: &StartArgs,
+    daemon: &Info,
+) -> Result<Plan, ApiError> {
+    start::expect_own(daemon)?;
+    let running = running_config(session).await?;
+    let mut reasons = differences(args, daemon, &running);
+    reasons.extend(differing_settings(args, &running)?);
+    let given = args.settings();
+    let has_saved_flags = !lacks_flag(daemon, "--save");
+    for key in config::unapplied(session, &running, args.reset, has_saved_flags)? {
+        if given.iter().all(|(flag, _)| *flag != key) {
+            reasons.push(format!("the setting {key} has changed"));
+        }
+    }
+    if daemon.health.iter().any(|item| item.code == "key_not_in_use") {
+        reasons.push("its key file has a later key".to_owned());
+    }
+
+    // A restart would tie an agent that others rely on to one program, or end a program that
+    // embeds the agent.
+    let untied = args.owner.difference(daemon);
+    if untied.is_some() || (!reasons.is_empty() && !LastStart::is_recorded(session, daemon).await) {
+        let step = match untied {
+            Some(_) => "to use it as it is, omit --stop-with and the flags that differ",
+            None => "change them in the program that embeds it",
+        };
+        reasons.extend(untied);
+        let message = "the daemon is running with different settings";
+        return Err(ApiError::new(Code::AlreadyExists, message)
+            .why(reasons.join("; "))
+            .hint(format!("{step}; to run a second agent instead, add --home DIR")));
+    }
+
+    let mut plan = Plan::on(&daemon.pid);
+    if !reasons.is_empty() {
+        plan.change(format!("restart the daemon, because {}", reasons.join("; ")));
+        plan.cuts = drain::idle_connections(&session.client()?.drain_status().await?);
+    }
+    Ok(plan)
+}
+
+/// A shell's proxy is no setting of the agent, so it takes an explicit restart.
+async fn note_unapplied_variables(session: &Session) -> Result<(), ApiError> {
+    let waiting = restart::unapplied_variables(session).await?;
+    if !waiting.is_empty() {
+        output::inform(&format!(
+            "note: {} changed since this daemon started; to apply: {HOMING} restart",
+            waiting.join(", ")
+        ));
+    }
+    Ok(())
+}
+
+fn differences(args: &StartArgs, info: &Info, running: &ConfigView) -> Vec<String> {
+    let mut list = Vec::new();
+    if let Some(name) = args.hostname.as_ref().filter(|n| info.name.as_ref() != Some(*n)) {
+        let now = info.name.as_ref().map_or("none", Name::as_str);
+        list.push(format!("its name is {now}, not {name}"));
+    }
+    // The first command line still matches after a fleet has removed or replaced its relay.
+    let configured = running.values.iter().filter(|it| it.key == "relays");
+    let urls = configured.filter_map(|it| it.value.as_array()).flatten();
+    let mut known: Vec<RelayRef> = urls.filter_map(|url| url.as_str()?.parse().ok()).collect();
+    known.extend(info.relays.iter().map(|link| link.relay.clone()));
+    for relay in &args.relay {
+        match relay {
+            RelayChoice::Url(relay) if !known.contains(relay) => {
+                list.push(format!("it does not use relay {}", relay.authority()));
+            }
+            RelayChoice::Public if public::code(info).is_none() => {
+                list.push("it does not use the public relays".to_owned());
+            }
+            _ => {}
+        }
+    }
+    list
+}
+
+/// Describes where the declarations, `--set`, `--listen`, `--tun` and `--ephemeral` differ from the
+/// running daemon.
+fn differing_settings(args: &StartArgs, running: &ConfigView) -> Result<Vec<String>, ApiError> {
+    let listen = args.listen.map(|listen| ("listen", listen.to_string()));
+    let tun = args.tun.then(|| ("tun.enabled", "true".to_owned()));
+    // With a token, the new membership is ephemeral whatever the daemon's setting.
+    let needs_setting = args.join.ephemeral && args.join.credential()?.is_none();
+    let flags = [listen, tun, needs_setting.then(|| ("ephemeral", "true".to_owned()))];
+    let set = args.set.iter().filter(|(key, _)| ![EXPOSE, CARD].contains(key)).cloned();
+    let set = set.chain(args.keeper_settings().into_iter().flatten());
+    let wanted: Flags = set.chain(flags.into_iter().flatten()).chain(args.declarations()).collect();
+    Ok(differing(&wanted, running))
+}
