@@ -36,6 +36,7 @@ impl Admin<'_> {
         let _turn = self.take_turn().await?;
         let text = request.policy.as_deref().unwrap_or(policy_file::TEMPLATE);
         let policy = policy_file::accept(text, Some(name), &Known::default())?;
+        policy_file::expect_effect(text, &policy)?;
 
         if let Some(ledger) = self.ledgers().await?.iter().find(|ledger| ledger.name() == name) {
             let policy = request.policy.is_some().then_some(&policy);

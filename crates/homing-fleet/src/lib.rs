@@ -48,6 +48,7 @@ pub mod oidc;
 mod plans;
 mod policy;
 mod policy_conflict;
+mod policy_effect;
 pub mod policy_file;
 mod policy_impact;
 mod policy_review;

@@ -115,6 +115,9 @@ impl Admin<'_> {
     ) -> Result<PolicyPlan, ApiError> {
         let (members, known) = self.known(ledger).await?;
         let policy = policy_file::accept(text, ledger.map(Ledger::name), &known)?;
+        if is_draft {
+            policy_file::expect_effect(text, &policy)?;
+        }
         let mut review = PolicyReview::of(&policy, ledger, &members);
         if let Some((daemon, ledger)) = self.daemon.zip(ledger)
             && let Ok(offers) = daemon.fleet_services(Some(&ledger.id().to_string())).await

@@ -4,6 +4,7 @@ use homing_api::{ApiError, Code};
 use homing_types::Name;
 use homing_types::fleet::{Ledger, Policy, PolicyPart};
 
+use crate::policy_effect::ineffective_rules;
 use crate::policy_review::PolicyReview;
 use crate::policy_tests::{self, Fault, Known};
 
@@ -47,6 +48,13 @@ pub(crate) fn accept(
             invalid(text, offset, &format!("test {number} cannot be judged")).why(why).hint(hint)
         }
     })
+}
+
+/// Refuses a policy with a rule that cannot do what it says.
+pub(crate) fn expect_effect(text: &str, policy: &Policy) -> Result<(), ApiError> {
+    let Some(rule) = ineffective_rules(policy).next() else { return Ok(()) };
+    let offset = offset_of(text, &PolicyPart::Rule(rule.number));
+    Err(invalid(text, offset, &rule.cause).hint(rule.remedy))
 }
 
 pub(crate) fn parse_for(text: &str, fleet: Option<&Name>) -> Result<Policy, ApiError> {

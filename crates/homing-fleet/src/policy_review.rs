@@ -8,6 +8,7 @@ use homing_api::words::abridged;
 use homing_types::Service;
 use homing_types::fleet::{ADMIN_TAG, Ledger, Policy, PolicyPart, Reason, Rule, Selector};
 
+use crate::policy_effect::ineffective_rules;
 use crate::policy_tests::Subject;
 
 /// The members, services or tools that one remark names.
@@ -27,9 +28,11 @@ pub(crate) struct PolicyReview {
 impl PolicyReview {
     /// Reviews a policy. `members` is empty if they are not known.
     pub(crate) fn of(policy: &Policy, ledger: Option<&Ledger>, members: &[FleetMember]) -> Self {
-        let mut review = Self::default();
+        // Only a policy that is in force already can have such rules.
+        let warnings = ineffective_rules(policy).map(|rule| rule.cause).collect();
+        let mut review = Self { warnings, ..Self::default() };
         for (number, rule) in (1..).zip(&policy.rules) {
-            review.check_rule(policy, number, rule);
+            review.check_rule(number, rule);
         }
         let subjects: Vec<_> = members.iter().map(Subject::of_member).collect();
         for (part, set) in policy.selectors() {
@@ -73,18 +76,12 @@ impl PolicyReview {
         }
     }
 
-    fn check_rule(&mut self, policy: &Policy, number: usize, rule: &Rule) {
-        match &policy.shadows_of(number)[..] {
-            [] => {}
-            [one] => self.warnings.push(format!("rule {one} shadows rule {number}")),
-            several => {
-                let list = several.iter().map(ToString::to_string).collect::<Vec<_>>().join(", ");
-                self.warnings.push(format!("rules {list} together shadow rule {number}"));
-            }
-        }
+    fn check_rule(&mut self, number: usize, rule: &Rule) {
         for service in &rule.services {
             let remark = match service.as_str() {
-                _ if service.is_for_all_trusted() => "which is open to all members anyway",
+                _ if service.is_for_all_trusted() && !rule.denies() => {
+                    "which is open to all members anyway"
+                }
                 "any" | "everything" => "which is only a name; \"*\" stands for every service",
                 _ => continue,
             };
