@@ -166,6 +166,9 @@ pub struct RemoveMember {
     pub fleet: Option<String>,
     /// The member's name, address or node ID.
     pub member: String,
+    /// Whether its invitation stays open, so that its token can still admit new keys.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub keep_invitation: bool,
     /// Whether and how it is carried out.
     #[serde(flatten)]
     pub apply: Apply,
@@ -185,7 +188,7 @@ pub struct FleetChange {
     /// The known members that lost their membership.
     #[cfg_attr(test, schemars(with = "Vec<String>"))]
     pub removed: Vec<NodeId>,
-    /// The invitation used by a removed member; it can still admit new keys.
+    /// The invitation used by a removed member, if that can still admit new keys.
     pub invitation: Option<String>,
     /// Whether a running member has the change and is passing it on.
     pub published: bool,

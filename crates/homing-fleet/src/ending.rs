@@ -198,7 +198,7 @@ impl Ending {
 
     /// Describes the change. It rests on who is affected, so a member that joins meanwhile counts.
     fn plan(&self) -> Plan {
-        let mut plan = Plan::on(&(&self.removed, &self.closed));
+        let mut plan = Plan::on(&self.removed);
         let fleet = self.ledger.name();
         for body in &self.bodies {
             plan.change(match body {

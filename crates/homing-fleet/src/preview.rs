@@ -27,7 +27,7 @@ impl Admin<'_> {
                 return Ok(FleetPreview { tests: planned.tests_passed as u64, ..of(planned.plan) });
             }
             (None, Some(member), None, None) => {
-                self.remove_all(fleet, std::slice::from_ref(member), &Apply::DRY_RUN).await?
+                self.remove_all(fleet, std::slice::from_ref(member), false, &Apply::DRY_RUN).await?
             }
             (None, None, Some(invitation), None) => {
                 let revocation = RevokeInvitation {

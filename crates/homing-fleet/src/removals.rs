@@ -5,12 +5,12 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
-use homing_api::documents::RevokeInvitation;
+use homing_api::documents::{FleetMember, FleetMembers, RevokeInvitation};
 use homing_api::fleet_admin::ReadmitMember;
 use homing_api::fleets::{FleetChange, RemoveMember};
 use homing_api::{ApiError, Apply, Code, HOMING, Plan, words};
 use homing_control::agent::peer_ref;
-use homing_core::io::PeerRef;
+use homing_core::io::{PeerRef, RosterEntry};
 use homing_os::boxed;
 use homing_types::fleet::limits::REMOVAL_MEMBERS_MAX;
 use homing_types::fleet::{Body, Ledger, short_key};
@@ -19,26 +19,29 @@ use homing_types::{NodeId, Wall};
 use crate::admin::{Admin, is_prefix, only};
 use crate::clock;
 use crate::ending::{Ending, Extent, returning};
-use crate::invitations::{Named, admits, members_of};
+use crate::invitations::{Named, admits, closure, members_of};
 
 impl Admin<'_> {
     /// Removes a member for good. If the fleet cannot be reached, that takes its node ID.
     #[boxed]
     pub async fn remove(&self, request: &RemoveMember) -> Result<FleetChange, ApiError> {
         let agents = std::slice::from_ref(&request.member);
-        Ok(self.remove_all(request.fleet.as_deref(), agents, &request.apply).await?.0)
+        let RemoveMember { fleet, keep_invitation, apply, .. } = request;
+        Ok(self.remove_all(fleet.as_deref(), agents, *keep_invitation, apply).await?.0)
     }
 
-    /// Removes several members at once, or none if one of them is unknown.
+    /// Removes several members at once, or none if one of them is unknown, and closes their
+    /// invitations unless it is to keep them.
     #[boxed]
     pub async fn remove_all(
         &self,
         fleet: Option<&str>,
         agents: &[String],
+        keep_invitation: bool,
         apply: &Apply,
     ) -> Result<(FleetChange, Extent), ApiError> {
         let _turn = self.take_turn().await?;
-        self.end(self.plan_removal(fleet, agents).await?, apply).await
+        self.end(self.plan_removal(fleet, agents, keep_invitation).await?, apply).await
     }
 
     /// Removes every member that has not been seen for some time.
@@ -60,6 +63,7 @@ impl Admin<'_> {
         &self,
         fleet: Option<&str>,
         agents: &[String],
+        keep_invitation: bool,
     ) -> Result<Ending, ApiError> {
         let mut ledger = self.ledger_for(fleet, agents).await?;
         self.hear(&mut ledger).await?;
@@ -93,8 +97,50 @@ impl Admin<'_> {
         ending.invitation = open.map(|key| key.to_string());
         ending.end_counted_members(&roster);
         ending.end_roles(&roster, None);
+        if !keep_invitation {
+            self.close_invitations(&mut ending, &roster, &new).await?;
+        }
         self.warn_of_freed_names(&mut ending, &roster, None).await;
         Ok(ending)
+    }
+
+    /// Closes the invitations with which the removed machines could join again under new keys.
+    async fn close_invitations(
+        &self,
+        ending: &mut Ending,
+        roster: &FleetMembers,
+        removed: &[NodeId],
+    ) -> Result<(), ApiError> {
+        // A closure lists the members that stay. A removal is too urgent to wait for that list.
+        if !roster.complete || self.require_complete(ending.ledger.name()).is_err() {
+            ending.warnings.push(format!(
+                "the members are not known here, so no invitation is closed, and a removed machine \
+                 can join again with its token; once they are: {HOMING} fleet close TOKEN"
+            ));
+            return Ok(());
+        }
+
+        let entries = self.signed_roster(&ending.ledger).await?.unwrap_or_default();
+        for member in roster.members.iter().filter(|it| removed.contains(&it.node_id)) {
+            let is_tidying = member.membership.ephemeral || is_replaced(member, &entries, removed);
+            let key = member.membership.invitation.as_ref().and_then(|id| id.parse().ok());
+            if let Some(key) = key
+                && !is_tidying
+                && admits(&ending.ledger, &key)
+                && !ending.closed.contains(&key)
+                && let Some(notice) = ending.ledger.invitation(&key)
+            {
+                // The removed members stay on its list, so that they can be readmitted.
+                ending.bodies.extend(closure(notice, roster, &[]));
+                ending.closed.push(key);
+                ending.notes.push(format!(
+                    "the token of invitation {} admits no new machine after this, though its other \
+                     members stay and can move; --keep-invitation leaves it open",
+                    short_key(&key)
+                ));
+            }
+        }
+        Ok(())
     }
 
     #[boxed]
@@ -118,7 +164,7 @@ impl Admin<'_> {
         });
         let others = absent.map(|it| it.node_id()).filter(|id| Some(*id) != self.own_agent);
         let ids: Vec<_> = others.map(|id| id.to_string()).collect();
-        self.plan_removal(Some(&ledger.id().to_string()), &ids).await
+        self.plan_removal(Some(&ledger.id().to_string()), &ids, true).await
     }
 
     /// Revokes an invitation or a delegate key, with every membership that depends on it.
@@ -228,6 +274,19 @@ impl Admin<'_> {
         self.keyring.sign(&mut ledger, |_| Body::Readmission { members: vec![member] })?;
         Ok(self.applied(plan, self.publish(&ledger).await?))
     }
+}
+
+/// Returns whether a member has stopped, and another with its tags has taken over its name.
+fn is_replaced(member: &FleetMember, entries: &[RosterEntry], removed: &[NodeId]) -> bool {
+    let mut memberships = entries.iter().map(|entry| &entry.membership);
+    let Some(own) = memberships.find(|it| it.node_id() == member.node_id) else { return false };
+    let is_successor = |RosterEntry { membership, holds_name, .. }: &RosterEntry| {
+        *holds_name
+            && membership.name == own.name
+            && membership.has_tags(&own.tags)
+            && !removed.contains(&membership.node_id())
+    };
+    !member.online && own.name.is_some() && entries.iter().any(is_successor)
 }
 
 fn removed_with_prefix(ledger: &Ledger, text: &str) -> Option<NodeId> {

@@ -92,22 +92,16 @@ pub(super) async fn revoke(backend: &Backend, form: &Fields) -> Result<Notice, A
     Ok(vec![Ok(signed(&title, &change))])
 }
 
-/// Removes a member, and closes its invitation if the form asks for that.
+/// Removes a member, which closes its invitation unless the form says to keep that.
 pub(super) async fn remove(backend: &Backend, form: &Fields) -> Result<Notice, ApiError> {
     let fleet = form.text("fleet");
-    let request = json!({"fleet": fleet, "member": form.optional("id").or(form.optional("peer"))});
+    let member = form.optional("id").or(form.optional("peer"));
+    let keeps = form.optional("keep_invitation").is_some();
+    let request = json!({"fleet": fleet, "member": member, "keep_invitation": keeps});
     let request = plan::as_reviewed(form, request);
     let change: FleetChange = parse(&backend.post(op::FLEET_REMOVE, request).await?)?;
     let title = format!("Removed {} from the fleet", form.text("name"));
     let mut results = vec![Ok(signed(&title, &change))];
-    if let Some(id) = form.optional("close") {
-        let closed = close(backend, fleet, id).await;
-        let is_closed = closed.is_ok();
-        results.push(closed);
-        if is_closed {
-            return Ok(results);
-        }
-    }
     if let Some(id) = change.invitation.as_deref() {
         let link = with_query("/fleet/close", &[("fleet", Some(fleet)), ("id", Some(id))]);
         let offer = html! { p {

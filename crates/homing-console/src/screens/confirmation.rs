@@ -120,16 +120,14 @@ async fn removal(visit: &Visit, fleet: &Fleet, id: &str) -> Result<(String, Html
         }
         p { "Grants beyond the policy, here or at other members, stay until they are revoked." }
         @if plan.removed.len() > 1 { (losses(&plan, &roster)) }
-        @if let Some(invitation) = &plan.invitation {
-            (ui::callout(Tone::Warn, "Its token can still admit new keys", html! {
-                p { "Anyone with the token can come back with a new key, with the same name and tags." }
-                label.check {
-                    input type="checkbox" name="close" value=(invitation);
-                    (format!("Also close invitation {invitation:.10}. Its other members stay."))
-                }
-            }))
-        } @else if !is_local {
-            p { "While its invitation is open, its token can still admit new keys." }
+        @if plan.invitation.is_some() {
+            p { "Its invitation stays open, because this member was ephemeral or has been replaced." }
+        } @else {
+            p { "Its invitation is closed too, or the machine could come back with a new key." }
+            label.check {
+                input type="checkbox" name="keep_invitation" value="yes";
+                "Keep the invitation open for new machines"
+            }
         }
         (remarks(&plan))
         (basis(plan.plan.as_ref()))

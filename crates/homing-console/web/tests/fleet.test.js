@@ -222,12 +222,11 @@ test("an invitation is extended, and revoking it removes the members that it nam
   await membership.waitFor({ state: "detached" });
 });
 
-test("removing a member warns of its token, and can close its invitation", async () => {
+test("removing a member closes its invitation", async () => {
   const page = await browser.sharedPage(admin);
   await page.goto("/agents");
   await follow(page, "Remove worker");
-  await sees(page, "Its token can still admit new keys");
-  await page.getByLabel("Also close invitation").check();
+  await sees(page, "Its invitation is closed too");
   await press(page, "Remove worker");
   await sees(page, "Removed worker from the fleet");
   await sees(rowOf(page, "Invitations", "worker"), /^Closed$/);

@@ -123,8 +123,8 @@ async fn dispatch(context: &Context<'_>, command: FleetCommand) -> Outcome {
         FleetCommand::Remove { away: Some(away), plan, .. } => {
             removals::remove_absent(context, away, &plan).await
         }
-        FleetCommand::Remove { agents, plan, .. } => {
-            removals::remove(context, &agents, &plan).await
+        FleetCommand::Remove { agents, keep_invitation, plan, .. } => {
+            removals::remove(context, &agents, keep_invitation, &plan).await
         }
         FleetCommand::Readmit { agent, plan } => removals::readmit(context, agent, &plan).await,
         FleetCommand::Revoke { invitation, keep_members, stolen, plan } => {

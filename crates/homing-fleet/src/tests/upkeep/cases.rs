@@ -150,7 +150,7 @@ async fn a_restored_backup_does_not_sign_an_overruled_change_from_a_fast_clock_a
     world::with(|world| world.stop(RELAY));
     world::with(|world| world.signer_lead = DAY * 30);
     history.laptop().set_policy(&policy(1)).await.unwrap();
-    history.laptop().remove_all(None, &[id_of(1)], &AT_ONCE).await.unwrap();
+    history.laptop().remove_all(None, &[id_of(1)], true, &AT_ONCE).await.unwrap();
     world::with(|world| world.signer_lead = Duration::ZERO);
     world::with(|world| world.pass(Duration::from_secs(60)));
     history.laptop().rotate(None, &AT_ONCE).await.unwrap();
@@ -183,7 +183,7 @@ async fn changes_that_wait_for_the_relay_outlast_a_compaction_with_a_fast_clock(
         history.promises.members.clear();
         world::with(|world| world.stop(RELAY));
         world::with(|world| world.signer_lead = DAY * lead_days);
-        history.laptop().remove_all(None, &[id_of(1)], &AT_ONCE).await.unwrap();
+        history.laptop().remove_all(None, &[id_of(1)], true, &AT_ONCE).await.unwrap();
         let revocation = RevokeInvitation { invitation: token, ..Default::default() };
         history.laptop().revoke_invitation(&revocation).await.unwrap();
 
@@ -219,7 +219,7 @@ async fn an_automatic_compaction_with_a_fast_clock_loses_no_removal() {
     world::with(|world| world.signer_lead = DAY * 30);
     let ids: Vec<_> = (0..9_000).map(|number| format!("{number:08x}").repeat(8)).collect();
     for part in ids.chunks(3_000) {
-        history.laptop().remove_all(None, part, &AT_ONCE).await.unwrap();
+        history.laptop().remove_all(None, part, true, &AT_ONCE).await.unwrap();
     }
     assert!(history.laptop().ledger(None).await.unwrap().usage().folded > 0);
     world::with(|world| world.signer_lead = Duration::ZERO);
@@ -233,14 +233,14 @@ async fn an_automatic_compaction_with_a_fast_clock_loses_no_removal() {
 async fn a_blind_rotation_keeps_the_second_removal_of_a_member() {
     let mut history = History::begin(1).await;
     history.audit().await;
-    history.laptop().remove_all(None, &[id_of(1)], &AT_ONCE).await.unwrap();
+    history.laptop().remove_all(None, &[id_of(1)], true, &AT_ONCE).await.unwrap();
     history
         .laptop()
         .readmit(&ReadmitMember { fleet: None, member: id_of(1), apply: AT_ONCE })
         .await
         .unwrap();
     history.back_up();
-    history.laptop().remove_all(None, &[id_of(1)], &AT_ONCE).await.unwrap();
+    history.laptop().remove_all(None, &[id_of(1)], true, &AT_ONCE).await.unwrap();
     history.promises.removed.insert(1);
     history.promises.members.clear();
 
@@ -296,7 +296,7 @@ async fn returns_unchanged(upkeep: &str, token: &str, home: &str) -> bool {
         Some((held.name.clone(), held.tags.clone()))
     };
     let before = terms().unwrap();
-    laptop.remove_all(None, &[id_of(1)], &AT_ONCE).await.unwrap();
+    laptop.remove_all(None, &[id_of(1)], true, &AT_ONCE).await.unwrap();
     if token != "own" {
         let lifetime_s = (token == "expired").then_some(60);
         let request = InviteRequest { lifetime_s, ..Default::default() };

@@ -201,7 +201,7 @@ impl History {
             return;
         }
         self.note(format!("host {host} is removed, moves and is readmitted"));
-        self.laptop().remove_all(None, &[id_of(host)], &AT_ONCE).await.unwrap();
+        self.laptop().remove_all(None, &[id_of(host)], true, &AT_ONCE).await.unwrap();
         world::with(|world| world.wipe(host));
         self.boot(host);
         self.check(!world::with(|world| world.is_member(host)), "a removed host is back");
@@ -315,7 +315,7 @@ impl History {
                 change
             }
             12..15 => {
-                let (change, _) = laptop.remove_all(None, &[id_of(host)], &AT_ONCE).await?;
+                let (change, _) = laptop.remove_all(None, &[id_of(host)], true, &AT_ONCE).await?;
                 self.promises.removed.insert(host);
                 self.promises.members.remove(&host);
                 change

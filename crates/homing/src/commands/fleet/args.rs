@@ -150,6 +150,9 @@ pub(super) enum FleetCommand {
         /// Remove every member that has not been seen for this long, such as 30d
         #[arg(long, value_name = "DURATION", value_parser = whole_seconds, conflicts_with = "agents")]
         away: Option<Duration>,
+        /// Leave their invitations open, so that those tokens still admit new machines
+        #[arg(long)]
+        keep_invitation: bool,
         #[command(flatten)]
         plan: PlanFlags,
     },

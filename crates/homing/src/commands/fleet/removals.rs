@@ -27,9 +27,15 @@ struct Ended<'a> {
     warnings: Vec<String>,
 }
 
-pub(super) async fn remove(context: &Context<'_>, agents: &[String], flags: &PlanFlags) -> Outcome {
+pub(super) async fn remove(
+    context: &Context<'_>,
+    agents: &[String],
+    keep_invitation: bool,
+    flags: &PlanFlags,
+) -> Outcome {
     let fleet = context.fleet.as_deref();
-    let remove = async |apply| context.admin.remove_all(fleet, agents, &apply).await;
+    let remove =
+        async |apply| context.admin.remove_all(fleet, agents, keep_invitation, &apply).await;
     let Some((change, extent)) = flags.carry_out(context.session, remove).await? else {
         return Ok(OK);
     };

@@ -163,10 +163,21 @@ class FleetOperations(Operations):
         return await self._call(models.FleetChange, request)
 
     async def remove_member(
-        self, member: Peer, *, fleet: str | None = None, **apply: Unpack[Apply]
+        self,
+        member: Peer,
+        *,
+        fleet: str | None = None,
+        keep_invitation: bool = False,
+        **apply: Unpack[Apply],
     ) -> models.FleetChange:
-        """Removes a member and resets its streams."""
-        request = post("/v1/fleets/remove", member=identify(member), fleet=fleet, **apply)
+        """Removes a member and resets its streams. That closes its invitation, unless you keep it."""
+        request = post(
+            "/v1/fleets/remove",
+            member=identify(member),
+            fleet=fleet,
+            keep_invitation=keep_invitation or None,
+            **apply,
+        )
         return await self._call(models.FleetChange, request)
 
     async def readmit_member(
