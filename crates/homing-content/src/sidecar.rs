@@ -55,6 +55,8 @@ pub struct Spooled {
     _lock: File,
     /// The path of the copy, relative to the home. It has the name of the original.
     pub path: PathBuf,
+    /// What the copy lacks.
+    pub warnings: Vec<String>,
 }
 
 impl Spooled {
@@ -65,7 +67,7 @@ impl Spooled {
     pub fn copy(home: &Path, original: &str, exclude: &[String]) -> Result<Self, ApiError> {
         let source = Source::list(original, exclude)?;
         // The daemon checks the copy, but cannot tell where that came from.
-        source.review(&Secrets::default().for_one_peer())?;
+        let review = source.review(&Secrets::default().for_one_peer())?;
         let failed = |code, why: String| {
             ApiError::new(code, format!("{original} cannot be copied into the agent's home"))
                 .why(why)
@@ -85,7 +87,7 @@ impl Spooled {
         hand_over(spooled.dir.path());
         let copied = source.copy_to(&home.join(&spooled.path), hand_over);
         source.check_unchanged()?;
-        copied.map(|()| spooled).map_err(unwritten)
+        copied.map(|()| Self { warnings: review.warnings, ..spooled }).map_err(unwritten)
     }
 
     fn reserve(home: &Path, original: &Path) -> io::Result<Self> {
@@ -95,7 +97,7 @@ impl Spooled {
         lock.lock()?;
         let mut path = PathBuf::from(SPOOL);
         path.extend([dir.path(), original].map(|it| it.file_name().unwrap_or("folder".as_ref())));
-        Ok(Self { dir, _lock: lock, path })
+        Ok(Self { dir, _lock: lock, path, warnings: Vec::new() })
     }
 
     /// Makes the copy of a file durable, and leaves it until no message needs it.

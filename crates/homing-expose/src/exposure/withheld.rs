@@ -8,7 +8,7 @@ use homing_api::documents::ServiceOptions;
 use homing_api::exposures::Target;
 use homing_api::{ApiError, Code};
 use homing_home::outgoing::{
-    Excludes, Secret, SecretFiles, Secrets, at_place, at_socket, files_of,
+    Excludes, Omission, Secret, SecretFiles, Secrets, at_place, at_socket, files_of,
 };
 
 use super::limits::{PREVIEWED_BYTES_MAX, PREVIEWED_ENTRIES_MAX};
@@ -32,7 +32,10 @@ impl Folder {
 
     /// Returns whether a path in the directory is hidden by its name.
     pub(super) fn hides(&self, below: &Path) -> bool {
-        below.iter().any(|name| name.as_encoded_bytes().starts_with(b"."))
+        let is_dotfile = |part: &Path| {
+            part.file_name().is_some_and(|name| name.as_encoded_bytes().starts_with(b"."))
+        };
+        below.ancestors().any(|part| is_dotfile(part) && !self.excludes.asks_for(part))
             || self.excludes.covers(below)
     }
 
@@ -46,6 +49,9 @@ impl Folder {
             {
                 left -= 1;
                 let below = dir.join(entry.file_name());
+                if self.excludes.omission(&below) == Some(Omission::Private) {
+                    found.push(format!("{below:?} is usually private"));
+                }
                 let Some(facts) = entry.metadata().ok().filter(|_| !self.hides(&below)) else {
                     continue;
                 };

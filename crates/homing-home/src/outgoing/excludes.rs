@@ -1,10 +1,15 @@
-//! The patterns of `--exclude`. As in `.gitignore`, a name matches at any depth, and a path from the
-//! top of the folder.
+//! Decides what stays behind when a folder is published or served: what its owner excludes, and what
+//! is usually private.
+//!
+//! The patterns of `--exclude` work as in `.gitignore`. A name matches at any depth, a path matches
+//! from the top of the folder, and `!` asks for something that would be left out.
 
 use std::path::{Component, Path, PathBuf};
 
 use glob::{MatchOptions, Pattern};
 use homing_api::{ApiError, Code};
+
+use super::places::is_often_private;
 
 /// Every entry of a folder is compared with each pattern.
 const PATTERNS_MAX: usize = 256;
@@ -14,7 +19,7 @@ const OPTIONS: MatchOptions = MatchOptions {
     require_literal_leading_dot: false,
 };
 
-/// What the owner leaves out of a folder.
+/// The owner's patterns for a folder.
 #[derive(Clone, Debug, Default)]
 pub struct Excludes(Vec<Exclude>);
 
@@ -23,9 +28,22 @@ struct Exclude {
     given: String,
     pattern: Pattern,
     is_path: bool,
+    is_negated: bool,
+}
+
+/// Why a path is left out.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Omission {
+    /// The owner has excluded it.
+    Excluded,
+    /// Other programs usually keep secrets under its name.
+    Private,
 }
 
 impl Excludes {
+    /// The pattern that leaves nothing out, for a copy that has been filtered already.
+    pub const NOTHING: &str = "!*";
+
     /// Reads the patterns for the folder at `root`.
     pub fn parse(patterns: &[String], root: &Path) -> Result<Self, ApiError> {
         if patterns.len() > PATTERNS_MAX {
@@ -59,19 +77,35 @@ impl Excludes {
         self.0.iter().filter(move |it| it.matches(path)).map(|it| &it.given)
     }
 
-    /// Returns whether a path in the folder, or a directory that leads to it, is excluded.
+    /// Returns whether the owner has asked for this path with a negated pattern.
+    #[must_use]
+    pub fn asks_for(&self, path: &Path) -> bool {
+        self.0.iter().any(|it| it.is_negated && it.matches(path))
+    }
+
+    /// Says why this very path in the folder is left out, if it is.
+    #[must_use]
+    pub fn omission(&self, path: &Path) -> Option<Omission> {
+        if self.asks_for(path) {
+            None
+        } else if self.matching(path).next().is_some() {
+            Some(Omission::Excluded)
+        } else {
+            is_often_private(path).then_some(Omission::Private)
+        }
+    }
+
+    /// Returns whether a path in the folder, or a directory that leads to it, is left out.
     #[must_use]
     pub fn covers(&self, path: &Path) -> bool {
-        path.ancestors().any(|part| self.matching(part).next().is_some())
+        path.ancestors().any(|part| self.omission(part).is_some())
     }
 }
 
 impl Exclude {
     fn parse(given: &str, root: &Path) -> Result<Self, &'static str> {
-        if given.starts_with('!') {
-            return Err("a pattern cannot be negated");
-        }
-        let path = Path::new(given);
+        let negated = given.strip_prefix('!');
+        let path = Path::new(negated.unwrap_or(given));
         let below = path.strip_prefix(root).ok().filter(|it| it.file_name().is_some());
         let parts = below.unwrap_or(path).components();
         let names: PathBuf = parts.filter(|it| matches!(it, Component::Normal(_))).collect();
@@ -80,7 +114,7 @@ impl Exclude {
         }
         let pattern = Pattern::new(&names.to_string_lossy()).map_err(|error| error.msg)?;
         let is_path = given.trim_end_matches('/').contains('/');
-        Ok(Self { given: given.to_owned(), pattern, is_path })
+        Ok(Self { given: given.to_owned(), pattern, is_path, is_negated: negated.is_some() })
     }
 
     fn matches(&self, path: &Path) -> bool {

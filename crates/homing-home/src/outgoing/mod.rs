@@ -25,7 +25,7 @@ use std::path::Path;
 use homing_types::text;
 use zeroize::Zeroizing;
 
-pub use self::excludes::Excludes;
+pub use self::excludes::{Excludes, Omission};
 use self::in_use::InUse;
 pub use self::in_use::{SecretFiles, files_of};
 pub use self::places::{at_place, at_socket, is_api_socket, is_often_private};

@@ -59,7 +59,7 @@ pub fn at_socket(path: &Path) -> Option<Secret> {
         .then_some(Secret::Socket)
 }
 
-/// Returns whether other programs usually keep secrets under this name. That is worth a warning.
+/// Returns whether other programs usually keep secrets under this name.
 #[must_use]
 pub fn is_often_private(path: &Path) -> bool {
     let name = name_of(path);

@@ -76,7 +76,19 @@ fn a_name_is_excluded_at_any_depth_and_a_path_from_the_top() {
         let excludes = parse(pattern).unwrap();
         assert!(excludes.covers(excluded.as_ref()) && !excludes.covers(kept.as_ref()), "{pattern}");
     }
-    for invalid in ["", ".", "/", "../a", "!a", "[a"] {
+    for invalid in ["", ".", "/", "../a", "!", "[a"] {
         assert!(parse(invalid).is_err(), "{invalid}");
+    }
+}
+
+#[test]
+fn what_is_usually_private_leaves_only_if_it_is_asked_for() {
+    let patterns = ["!ca.pem", "*.log", "!train.log"].map(str::to_owned);
+    let excludes = Excludes::parse(&patterns, Path::new("/srv")).unwrap();
+    for left_out in [".env", "a/.git/config", "tls/server.key", "other.pem", "a.log"] {
+        assert!(excludes.covers(left_out.as_ref()), "{left_out}");
+    }
+    for kept in [".env.example", "tls/ca.pem", "train.log", "weights"] {
+        assert!(!excludes.covers(kept.as_ref()), "{kept}");
     }
 }

@@ -38,9 +38,12 @@ impl SharedPath {
         }
         let (here, there) = shared_home(session).await?.ok_or_else(|| not_shared(local))?;
         let copy = blocking(move || Spooled::copy(&here, &path, &exclude)).await?;
+        for warning in &copy.warnings {
+            crate::output::inform(&format!("warning: {warning}"));
+        }
         Ok(Self {
             path: there.join(&copy.path).to_string_lossy().into_owned(),
-            exclude: Vec::new(),
+            exclude: Vec::from_iter(local.is_dir().then(|| Excludes::NOTHING.to_owned())),
             copy: Some(copy),
         })
     }
@@ -79,8 +82,8 @@ impl SharedPath {
         };
         if shared.copy.is_some() {
             request[property] = shared.path.clone().into();
-            if let Some(Value::Array(patterns)) = request.get_mut("exclude") {
-                patterns.clear();
+            if !shared.exclude.is_empty() {
+                request["exclude"] = shared.exclude.clone().into();
             }
             *body = request.to_string().into_bytes();
         }

@@ -32,7 +32,6 @@ fn secrets_leave_by_no_way_and_the_rest_of_a_project_does() {
     symlink(owner.path("homing.db"), dir.join("x/link")).unwrap();
 
     let refusal = owner.failure(&["publish", "project", "--file", root]);
-    assert!(refusal["hint"].as_str().unwrap().contains(".env"), "{refusal}");
     let listing = get(&reader, "site", "/x/").1;
     for name in ["backup", "notes", "other", "copy", "link"] {
         let file = at(dir, &format!("x/{name}"));
@@ -54,11 +53,13 @@ fn secrets_leave_by_no_way_and_the_rest_of_a_project_does() {
     assert_eq!(get(&reader, "site", "/keys.json").1, "{}\n");
     assert!(get(&reader, "site", "/run.log").0.contains(" 404 "));
 
-    let published = owner.json(&["publish", "project", "--file", root, "--exclude", "x"]);
+    symlink(relay.dir().parent().unwrap(), dir.join("outside")).unwrap();
+    let publish = ["publish", "project", "--file", root, "--exclude", "x"];
+    let published = owner.json(&publish);
     let warnings = published["warnings"].to_string();
-    assert!(warnings.contains(".env") && warnings.contains(".git"), "{published}");
-    assert_eq!(published["files"], 5);
-    assert_eq!(reader.json(&["fetch", "agent-b/project"])["files"], 5);
+    assert!([".env", ".git", "outside"].iter().all(|name| warnings.contains(name)), "{published}");
+    assert_eq!(reader.json(&["fetch", "agent-b/project"])["files"], 3);
+    assert_eq!(owner.json(&[&publish[..], &["--exclude", "!.git"]].concat())["files"], 4);
 }
 
 #[test]

@@ -1,6 +1,7 @@
 //! Checks a listed folder for secrets before any of it is stored, and says what it contains.
 //!
-//! A secret refuses the folder. Leaving it out would save a checkpoint without one of its files.
+//! A secret under an ordinary name refuses the folder. Leaving it out could save a checkpoint without
+//! one of its files.
 
 use std::io;
 use std::path::Path;
@@ -21,20 +22,17 @@ const NAMED_MAX: usize = 10;
 pub struct Review {
     /// The number of files.
     pub files: u64,
-    /// What may have been included by mistake.
+    /// What was left out, or may have been included by mistake.
     pub warnings: Vec<String>,
 }
 
 impl Review {
-    pub(crate) fn of<'a>(files: u64, paths: impl Iterator<Item = &'a [u8]>) -> Self {
-        let private = paths.filter(|path| is_often_private(&inside(Path::new(""), path)));
-        let names: Vec<_> = private.map(shown).collect();
-        let names = words::abridged(names.into_iter(), NAMED_MAX).join(", ");
-        let warning = format!(
-            "peers can fetch {names}, which may hold secrets, for as long as this version is kept; \
-             a folder takes --exclude"
-        );
-        Self { files, warnings: Vec::from_iter((!names.is_empty()).then_some(warning)) }
+    /// Reviews a single file, which its owner has named.
+    pub(crate) fn of_file(path: &str) -> Self {
+        let warning = is_often_private(Path::new(path)).then(|| {
+            format!("peers can fetch {path}, which may hold secrets, for as long as this version is kept")
+        });
+        Self { files: 1, warnings: Vec::from_iter(warning) }
     }
 }
 
@@ -50,14 +48,25 @@ impl Source<'_> {
         match &found[..] {
             [] => {}
             [(path, secret)] if path.is_empty() => return Err(secret.refusal(self.root, "shared")),
-            _ => return Err(with_secrets(self.root, &found, &self.listed)),
+            _ => return Err(with_secrets(self.root, &found)),
         }
-        let mut review = Review::of(self.totals.files, self.listed.iter().map(|it| &it.path[..]));
-        let unused = self.exclude.iter().filter(|pattern| !self.matched.contains(*pattern));
-        review
-            .warnings
-            .extend(unused.map(|it| format!("--exclude {it:?} matches nothing in the folder")));
-        Ok(review)
+
+        let is_unused = |it: &&String| !self.matched.contains(*it) && *it != Excludes::NOTHING;
+        let unused = self.exclude.iter().filter(is_unused);
+        let unused = unused.map(|it| format!("--exclude {it:?} matches nothing in the folder"));
+        let warnings = self.describe_withheld().into_iter().chain(unused).collect();
+        Ok(Review { files: self.totals.files, warnings })
+    }
+
+    fn describe_withheld(&self) -> Option<String> {
+        let (first, _) = self.withheld.first()?;
+        let pattern = format!("!{}", Excludes::literal(&String::from_utf8_lossy(first)));
+        let all = self.withheld.iter().map(|(path, reason)| format!("{} ({reason})", shown(path)));
+        Some(format!(
+            "left out {}; to include one, negate its pattern: --exclude {}",
+            words::abridged(all, NAMED_MAX).join(", "),
+            shell_quote(&pattern)
+        ))
     }
 }
 
@@ -66,13 +75,9 @@ fn secret_in(root: &Path, item: &Listed, secrets: &Secrets) -> io::Result<Option
     secrets.in_file_at(&if item.is_link { path.canonicalize()? } else { path })
 }
 
-fn with_secrets(root: &str, found: &[(Vec<u8>, Secret)], listed: &[Listed]) -> ApiError {
+fn with_secrets(root: &str, found: &[(Vec<u8>, Secret)]) -> ApiError {
     let causes = found.iter().map(|(path, secret)| format!("{} {secret}", shown(path)));
-    // Following the hint must not publish what would only be warned of afterwards.
-    let private = listed.iter().map(|item| &item.path).filter(|path| {
-        is_often_private(&inside(Path::new(""), path)) && found.iter().all(|(it, _)| it != *path)
-    });
-    let flags = found.iter().map(|(path, _)| path).chain(private).take(NAMED_MAX).map(|path| {
+    let flags = found.iter().take(NAMED_MAX).map(|(path, _)| {
         format!("--exclude {}", shell_quote(&Excludes::literal(&String::from_utf8_lossy(path))))
     });
     refusal(root, words::abridged(causes, NAMED_MAX).join("; ")).hint(format!(

@@ -1,6 +1,7 @@
 //! Lists what is about to be published, and notices if it changes meanwhile.
 //!
-//! Links are followed, because what they lead to would be missing on another host.
+//! A link to a file is followed, because that file would be missing on another host. A link to a
+//! directory outside the folder is left out, because its owner cannot see how much that would add.
 
 use std::collections::BTreeSet;
 use std::ffi::OsStr;
@@ -8,10 +9,10 @@ use std::fs::{File, Metadata, Permissions};
 use std::io::{self, Read};
 use std::os::unix::ffi::OsStrExt;
 use std::os::unix::fs::{MetadataExt, PermissionsExt};
-use std::path::Path;
+use std::path::{Path, PathBuf};
 
 use homing_api::ApiError;
-use homing_home::outgoing::{Excludes, Secret, at_place};
+use homing_home::outgoing::{Excludes, Omission, Secret, at_place, is_often_private};
 use homing_types::ContentId;
 
 use super::manifest::{Blob, Body, Entry, Totals, inside, masked, shown, umask_of};
@@ -25,8 +26,10 @@ use crate::content::store::shelves::FileStamp;
 pub(crate) struct Source<'a> {
     pub(super) root: &'a str,
     pub(super) exclude: &'a [String],
-    /// The patterns that have left something out.
+    /// The patterns that have matched something.
     pub(super) matched: BTreeSet<String>,
+    /// What is left out although no pattern says so, each with the reason.
+    pub(super) withheld: Vec<(Vec<u8>, &'static str)>,
     /// The directories that must not leave, whose contents are not listed.
     pub(super) private_places: Vec<(Vec<u8>, Secret)>,
     pub(super) listed: Vec<Listed>,
@@ -49,12 +52,14 @@ impl<'a> Source<'a> {
             root,
             exclude,
             matched: BTreeSet::new(),
+            withheld: Vec::new(),
             private_places: Vec::new(),
             listed: Vec::new(),
             totals: Totals::default(),
         };
         let excludes = Excludes::parse(exclude, Path::new(root))?;
-        let mut lister = Lister { source, excludes, ancestors: Vec::new() };
+        let real_root = Path::new(root).canonicalize().map_err(|e| refusal(root, e))?;
+        let mut lister = Lister { source, real_root, excludes, ancestors: Vec::new() };
         lister.visit(Vec::new()).map_err(|why| refusal(root, why))?;
         Ok(lister.source)
     }
@@ -109,6 +114,7 @@ impl<'a> Source<'a> {
 
 struct Lister<'a> {
     source: Source<'a>,
+    real_root: PathBuf,
     excludes: Excludes,
     ancestors: Vec<(u64, u64)>,
 }
@@ -124,7 +130,7 @@ impl Lister<'_> {
         if local.ends_with(MARKER) {
             return Err(format!("{} says that a fetch has not finished; run that again", name()));
         }
-        if self.is_excluded(&path) {
+        if self.omits(&path) {
             return Ok(());
         }
         let failed = |error: io::Error| format!("{}: {error}", name());
@@ -134,7 +140,11 @@ impl Lister<'_> {
             metadata = local.metadata().map_err(|_| {
                 format!("{} is a link that leads nowhere; restore its file, or remove it", name())
             })?;
+            if self.omits_link(&path, &local.canonicalize().map_err(failed)?, metadata.is_dir()) {
+                return Ok(());
+            }
         }
+
         if metadata.is_dir()
             && let Some(secret) = at_place(&local.canonicalize().map_err(failed)?)
         {
@@ -167,11 +177,32 @@ impl Lister<'_> {
         Ok(())
     }
 
-    fn is_excluded(&mut self, path: &[u8]) -> bool {
-        let mut patterns = self.excludes.matching(Path::new(OsStr::from_bytes(path))).peekable();
-        let is_excluded = patterns.peek().is_some();
-        self.source.matched.extend(patterns.cloned());
-        is_excluded
+    fn omits(&mut self, path: &[u8]) -> bool {
+        let below = Path::new(OsStr::from_bytes(path));
+        self.source.matched.extend(self.excludes.matching(below).cloned());
+        let omission = self.excludes.omission(below);
+        if omission == Some(Omission::Private) {
+            self.source.withheld.push((path.to_vec(), "usually private"));
+        }
+        omission.is_some()
+    }
+
+    /// Judges a link by its resolved target. The folder itself may be a link.
+    fn omits_link(&mut self, path: &[u8], target: &Path, is_dir: bool) -> bool {
+        if path.is_empty() || self.excludes.asks_for(Path::new(OsStr::from_bytes(path))) {
+            return false;
+        }
+        // The folder may itself lie in a directory with a private name.
+        let mut own_parts = target.ancestors().take_while(|it| !self.real_root.starts_with(it));
+        let reason = if is_dir && !target.starts_with(&self.real_root) {
+            "a link to a directory outside"
+        } else if own_parts.any(is_often_private) {
+            "a link to what is usually private"
+        } else {
+            return false;
+        };
+        self.source.withheld.push((path.to_vec(), reason));
+        true
     }
 
     fn note(&mut self, path: &[u8], metadata: &Metadata, is_link: bool) -> Result<(), String> {

@@ -98,7 +98,7 @@ impl Store {
             let source = Source::list(what, &selection.exclude)?;
             (source.review(&secrets)?, folder::import::import(&import, &source)?)
         } else if selection.exclude.is_empty() {
-            (Review::of(1, [what.as_bytes()].into_iter()), import.single_file(path, &secrets)?)
+            (Review::of_file(what), import.single_file(path, &secrets)?)
         } else {
             return Err(Excludes::misplaced());
         };
