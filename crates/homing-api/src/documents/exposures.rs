@@ -60,7 +60,7 @@ pub struct ServiceOptions {
     /// Whether those headers may go unencrypted to another host of the local network.
     #[serde(skip_serializing_if = "Not::not")]
     pub allow_plain_http: bool,
-    /// A command's variables. With any, it gets only a few of the daemon's. A row hides the values.
+    /// A command's variables. It gets only a few of the daemon's. A row hides the values.
     #[serde(skip_serializing_if = "BTreeMap::is_empty")]
     pub env: BTreeMap<String, String>,
     /// The absolute paths of files with `NAME=VALUE` lines. Later files and `env` take precedence.
@@ -81,7 +81,7 @@ pub struct ServiceOptions {
 }
 
 impl ServiceOptions {
-    /// Returns whether a command has variables of its own, instead of inheriting the daemon's.
+    /// Returns whether a command has variables of its own.
     pub fn has_variables(&self) -> bool {
         !self.env.is_empty() || !self.env_files.is_empty() || self.search_path.is_some()
     }
@@ -245,9 +245,6 @@ pub struct ServiceView {
     pub name: Service,
     /// The local resource behind a service, with `…` in place of whatever could be a secret.
     pub target: Target,
-    /// The names of the daemon's variables that a command inherits, and that look like secrets.
-    #[serde(default, skip_serializing_if = "Vec::is_empty")]
-    pub inherited_secrets: Vec<String>,
     /// How it is served.
     #[serde(flatten)]
     pub options: ServiceOptions,

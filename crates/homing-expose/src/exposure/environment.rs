@@ -1,8 +1,7 @@
 //! Decides which variables an exposed command gets.
 //!
 //! ```text
-//! given none:  the daemon's, without Homing's own secrets
-//! otherwise:   the base < the saved PATH < each env file < each --env
+//! the base < the saved PATH < each env file < each --env
 //! ```
 //! Env files are read for each process, so a new key needs no new `expose`.
 
@@ -15,7 +14,6 @@ use homing_api::documents::ServiceOptions;
 use homing_api::exposures::{ARGUMENT_BYTES_MAX, Target};
 use homing_api::shown::{self, HIDDEN, Secrets};
 use homing_api::{ApiError, Code};
-use homing_home::config::variables::SECRETS;
 use homing_os::env_file::{self, Variables};
 use homing_os::systemd;
 use nix::unistd::{AccessFlags, access};
@@ -23,9 +21,11 @@ use parking_lot::Mutex;
 
 use super::secret::file::read_steady;
 
-/// These describe the daemon's user and host. Launchers such as `npx` and `docker` need them.
-const BASE: [&str; 10] = [
+/// These describe the daemon's user, home and host. Launchers such as `npx` and `docker` need them.
+const BASE: [&str; 12] = [
     "HOME",
+    "HOMING_HOME",
+    "HOMING_SOCKET",
     "LANG",
     "LC_ALL",
     "LOGNAME",
@@ -36,6 +36,8 @@ const BASE: [&str; 10] = [
     "USER",
     "XDG_RUNTIME_DIR",
 ];
+/// What every shell sets, and no server misses.
+const OF_SHELLS: [&str; 7] = ["_", "LS_COLORS", "OLDPWD", "PWD", "SHLVL", "SSH_TTY", "TERM"];
 const FILES_MAX: usize = 16;
 /// Leaves room for certificates, and for the comments in a project's `.env`.
 const FILE_BYTES_MAX: u64 = 128 * 1_024;
@@ -65,27 +67,15 @@ impl Environment {
 
     /// Sets the variables of a new process, and returns what must be blanked in its output.
     pub(super) fn apply(&self, command: &mut Command) -> Result<Secrets, ApiError> {
-        let proxies = &homing_http::Outbound::current().variables;
-        let variables = if self.options.has_variables() {
-            let variables = self.variables()?;
-            proxies.export(command.env_clear());
-            command.envs(&variables);
-            variables
-        } else {
-            proxies.export(command);
-            for name in withheld() {
-                command.env_remove(name);
-            }
-            self.inherited_secrets()
-        };
+        let variables = self.variables()?;
+        homing_http::Outbound::current().variables.export(command.env_clear());
+        command.envs(&variables);
         Ok(self.secrets_among(&variables))
     }
 
     /// Returns what must be blanked in a server's errors.
     pub(super) fn secrets(&self) -> Result<Secrets, ApiError> {
-        let variables =
-            if self.options.has_variables() { self.variables()? } else { self.inherited_secrets() };
-        Ok(self.secrets_among(&variables))
+        Ok(self.secrets_among(&self.variables()?))
     }
 
     fn secrets_among(&self, variables: &Variables) -> Secrets {
@@ -93,15 +83,23 @@ impl Environment {
         Secrets::of(&self.target, all.filter(|(name, _)| !BASE.contains(name)))
     }
 
-    /// Returns the daemon's variables that the command gets, and that look like secrets.
-    pub(super) fn inherited_secrets(&self) -> Variables {
-        if self.options.has_variables() || !matches!(self.target, Target::Command { .. }) {
-            return Variables::new();
-        }
-        let is_passed = |name: &str| !withheld().any(|it| it == name);
-        env_file::of_process()
-            .filter(|(name, it)| is_passed(name) && shown::is_secret(name, it))
-            .collect()
+    /// Names the daemon's variables that the command does not get, and may miss. Keys come first.
+    pub(super) fn withheld(&self) -> Vec<String> {
+        let mut command = Command::new("");
+        let _ = self.apply(&mut command);
+        let is_given =
+            |name: &str| command.get_envs().any(|(given, it)| given == name && it.is_some());
+        let is_plumbing = |name: &str| {
+            name.starts_with("HOMING_")
+                || OF_SHELLS.contains(&name)
+                || systemd::VARIABLES.contains(&name)
+        };
+
+        let mut all: Vec<_> = env_file::of_process()
+            .filter(|(name, _)| !is_given(name) && !is_plumbing(name))
+            .collect();
+        all.sort_by_key(|(name, value)| (!shown::is_secret(name, value), name.clone()));
+        all.into_iter().map(|(name, _)| name).collect()
     }
 
     /// Checks that the env files can be read, and that the command's program exists.
@@ -186,10 +184,6 @@ impl std::fmt::Debug for Environment {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
         f.debug_list().entries(self.options.env.keys()).finish()
     }
-}
-
-fn withheld() -> impl Iterator<Item = &'static str> {
-    systemd::VARIABLES.iter().chain(SECRETS).copied()
 }
 
 fn read(path: &Path, variables: &mut Variables) -> Result<(), ApiError> {

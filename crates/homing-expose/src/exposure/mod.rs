@@ -98,7 +98,6 @@ use homing_types::{NodeId, Service, ServiceProtocol, ServiceProtocols};
 use parking_lot::Mutex;
 use tracing::{info, warn};
 
-use self::environment::Environment;
 use self::file::Entry;
 use self::health::probes::{Probe, Probes};
 use self::process::Slots;
@@ -433,11 +432,9 @@ impl Exposures {
 
 fn view((_, hold): &Key, exposure: &Exposure, advertised: &[Service]) -> ServiceView {
     let Exposure { entry, running, .. } = exposure;
-    let inherited = Environment::new(&entry.target, &entry.options).inherited_secrets();
     ServiceView {
         name: entry.name.clone(),
         target: shown::target(&entry.target, Reader::Owner),
-        inherited_secrets: inherited.into_keys().collect(),
         options: entry.options.shown(),
         protocol: entry.protocol(),
         listed: advertised.contains(&entry.name),

@@ -94,7 +94,7 @@ pub(super) fn keep(mut request: ExposeRequest, old: &Entry, drops: &Drops) -> Ex
         }
     }
 
-    // A command with no variables left gets the daemon's again, and its `PATH` with them.
+    // A command with no variables left gets the daemon's `PATH` again.
     let options = &mut request.options;
     if (drops.has("env") || drops.has("env-file"))
         && options.env.is_empty()

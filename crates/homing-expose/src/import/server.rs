@@ -93,7 +93,6 @@ impl Server {
         let mut request = ExposeRequest::new(Target::Command { argv, cwd: Some(cwd) }, None);
         request.options.env = env;
         request.options.env_files.extend(fields["envFile"].as_str().map(path).transpose()?);
-        // With this, even a server without variables inherits none of the daemon's secrets.
         request.options.search_path = Some(scope.variable("PATH")?);
         Ok(Self { request, headers: Variables::new() })
     }

@@ -243,17 +243,10 @@ pub(super) fn fault_of<'a>(all: &'a Services, name: &Service) -> Option<&'a ApiE
     row.error.as_ref().filter(|it| it.code == Code::TargetDown)
 }
 
-/// Points out keys that other users or a command's callers may be able to read.
+/// Points out keys that other users may be able to read.
 pub(super) fn warn_of_variables(session: &Session, service: &ServiceView) {
     for file in &service.options.env_files {
         header_file::warn_if_readable(session, "env", file);
-    }
-    if !service.inherited_secrets.is_empty() {
-        session.out.advise(&format!(
-            "note: {} inherits {} from the daemon; to give it only what it needs, use --env or --env-file",
-            service.name,
-            service.inherited_secrets.join(", ")
-        ));
     }
 }
 

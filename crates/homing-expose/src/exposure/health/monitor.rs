@@ -14,6 +14,7 @@ use tracing::warn;
 
 use super::limits::{CRASH_PAUSE, FATAL_CALLS_MAX, STOP_MAX};
 use super::output_log::OutputLog;
+use crate::exposure::environment::Environment;
 use crate::exposure::file::Entry;
 
 /// The state and the output of a server.
@@ -185,9 +186,24 @@ impl Monitor {
     }
 }
 
+fn hint_for_command(entry: &Entry) -> String {
+    /// The withheld variables that a hint names.
+    const NAMED_MAX: usize = 8;
+
+    let logs = format!("{HOMING} logs --service {}", entry.name);
+    let withheld = Environment::new(&entry.target, &entry.options).withheld();
+    if withheld.is_empty() {
+        return logs;
+    }
+    let names = homing_api::words::abridged(withheld.into_iter(), NAMED_MAX).join(", ");
+    format!(
+        "{logs}; it does not get the variables {names}, so pass any that it needs with --env NAME"
+    )
+}
+
 pub(super) fn down_error(entry: &Entry, fault: String) -> ApiError {
     ApiError::new(Code::TargetDown, fault).hint(match entry.target {
-        Target::Command { .. } => format!("{HOMING} logs --service {}", entry.name),
+        Target::Command { .. } => hint_for_command(entry),
         _ => format!("{HOMING} expose list"),
     })
 }
