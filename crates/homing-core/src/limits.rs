@@ -224,6 +224,8 @@ pub const OTHER_VERSIONS_MAX: usize = 64;
 pub const PENDING_MAX: usize = 256;
 /// Offers to lend a service. Used and ended ones make room; beyond that, new ones are refused.
 pub const SHARE_OFFERS_MAX: usize = 256;
+/// How long an offer without an end can be claimed.
+pub const SHARE_OFFER_LIFETIME: Duration = Duration::from_hours(7 * 24);
 /// The largest plausible sequence (the year 287,396 in milliseconds).
 pub const SEQUENCE_MAX: u64 = 1 << 53;
 /// How long an agent without a store looks for its own latest record before it restores its grants

@@ -3,11 +3,15 @@
 //! Errors use the same format as results: plain text, or one `homing.error/v1` object. All text
 //! passes through [`printable::escape`] here, so commands need not know which parts strangers wrote.
 
+use std::fs::{File, Permissions};
 use std::io::{self, IsTerminal, Write};
+use std::os::fd::AsFd;
+use std::os::unix::fs::{MetadataExt, PermissionsExt};
 use std::process::ExitCode;
 use std::sync::OnceLock;
 
 use clap::ValueEnum;
+use homing_api::hint::shell_path;
 use homing_api::{ApiError, Code};
 use homing_os::printable;
 use serde::Serialize;
@@ -223,6 +227,27 @@ fn lines(error: &ApiError) -> String {
     }
     text.push_str(&format!("\n  code: {} (exit {})", error.code, error.exit));
     text
+}
+
+/// Keeps other users from reading a secret, such as a token, when standard output is a file.
+///
+/// A file that already has content is probably a log, so its mode is left alone.
+pub(crate) fn protect(secret: &str) {
+    let Ok(file) = std::io::stdout().as_fd().try_clone_to_owned().map(File::from) else { return };
+    let Ok(found) = file.metadata() else { return };
+    if !found.is_file() || found.mode() & 0o004 == 0 {
+        return;
+    }
+    if found.len() == 0 && file.set_permissions(Permissions::from_mode(0o600)).is_ok() {
+        inform(&format!("note: the {secret}'s file is readable only by its owner (mode 0600)"));
+    } else {
+        // Only Linux names the file behind a descriptor this way.
+        let remedy = match std::fs::read_link("/proc/self/fd/1") {
+            Ok(path) => format!("to fix that: chmod 600 {}", shell_path(path)),
+            Err(_) => "run chmod 600 on it".to_owned(),
+        };
+        inform(&format!("warning: every user can read the {secret}'s file; {remedy}"));
+    }
 }
 
 #[cfg(test)]

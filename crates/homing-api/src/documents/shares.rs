@@ -62,6 +62,9 @@ pub struct Share {
     pub state: String,
     /// When it ends; `null` means never.
     pub expires: Option<Stamp>,
+    /// Until when its line can be used; absent once it has been.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub lapses: Option<Stamp>,
     /// The limits on calls to it; absent without any.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub limits: Vec<ServiceLimits>,

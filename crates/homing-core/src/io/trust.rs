@@ -88,7 +88,13 @@ impl ShareOffer {
     /// Returns whether it can still be claimed.
     #[must_use]
     pub fn is_open(&self, now: Wall) -> bool {
-        self.borrower.is_none() && self.expires.is_none_or(|end| end > now)
+        self.borrower.is_none() && self.lapses() > now
+    }
+
+    /// Returns until when it can be claimed. A line that was forgotten must not work for ever.
+    #[must_use]
+    pub fn lapses(&self) -> Wall {
+        self.expires.unwrap_or(self.issued.after(crate::limits::SHARE_OFFER_LIFETIME))
     }
 }
 

@@ -340,6 +340,7 @@ fn of_offer(offer: &ShareOffer) -> Share {
         peer: None,
         state: "unused".into(),
         expires: offer.expires.map(Stamp),
+        lapses: Some(Stamp(offer.lapses())),
         limits: if offer.limits.is_empty() { Vec::new() } else { vec![limits] },
         require: offer.requirement.as_ref().map(ToString::to_string),
     }
@@ -373,6 +374,7 @@ pub(super) fn of_grant(
         peer: Some(peer),
         state: state.into(),
         expires: end.map(Stamp),
+        lapses: None,
         limits,
         require: grant.requirement().ok().flatten().map(|it| it.to_string()),
     }

@@ -158,6 +158,7 @@ async fn lend(session: &Session, service: Service, args: &ShareArgs) -> Outcome 
         new.share.service,
         terms(&new.share)
     ));
+    output::protect("line");
     session.out.value(&new, &new.line);
     if let Some(note) = Addresses::ticket_note("line", &spelling::share_ticket(&new.line)?.ticket) {
         session.out.advise(&note);
@@ -340,5 +341,9 @@ fn terms(share: &Share) -> String {
 fn conditions(share: &Share) -> Vec<String> {
     let limits = ServiceLimits::by_service(&share.limits);
     let limits = (!limits.is_empty()).then(|| format!("limited: {}", describe_limits(&limits)));
-    limits.into_iter().chain(share.require.iter().map(|it| format!("requires {it}"))).collect()
+    let evidence = share.require.as_ref().map(|it| format!("requires {it}"));
+    let lapse = share.lapses.filter(|_| share.expires.is_none());
+    let lapse =
+        lapse.map(|end| format!("the line lapses {} if unused", homing_api::words::relative(end)));
+    [limits, evidence, lapse].into_iter().flatten().collect()
 }

@@ -1,11 +1,6 @@
 //! `homing fleet invite`: prints a token on stdout and its limits on stderr.
 
-use std::fs::{File, Permissions};
-use std::os::fd::AsFd;
-use std::os::unix::fs::{MetadataExt, PermissionsExt};
-
 use homing_api::documents::{InviteRequest, Invited};
-use homing_api::hint::shell_path;
 use homing_api::{ApiError, Apply, Code, HOMING, Plan};
 use homing_fleet::startup;
 use homing_types::PublicKey;
@@ -56,7 +51,7 @@ pub(super) async fn run(context: &Context<'_>, args: InviteArgs) -> Outcome {
     if args.plan.dry_run && context.session.out.format.is_json() {
         // The later steps of a set-up need the token for their own dry runs.
         let (Invited { plan, token, .. }, _) = invite(Apply::DRY_RUN).await?;
-        protect_output();
+        output::protect("token");
         context.session.out.value(&Foreseen { plan: plan.unwrap_or_default(), token }, "");
         return Ok(OK);
     }
@@ -65,7 +60,7 @@ pub(super) async fn run(context: &Context<'_>, args: InviteArgs) -> Outcome {
     };
 
     let invitation = &invited.invitation;
-    protect_output();
+    output::protect("token");
     context.session.out.value(&invited, &invited.token);
     context.advise(&format!(
         "{} {:.10} to fleet {} {}.\nKeep the token secret. On each agent: homing up --join TOKEN",
@@ -133,27 +128,6 @@ fn who_confirms(
     } else {
         format!("warning: {rule}, and none runs with this key{remedy}")
     })
-}
-
-/// Keeps other users from reading the token when standard output is a file.
-///
-/// A file that already has content is probably a log, so its mode is left alone.
-pub(super) fn protect_output() {
-    let Ok(file) = std::io::stdout().as_fd().try_clone_to_owned().map(File::from) else { return };
-    let Ok(found) = file.metadata() else { return };
-    if !found.is_file() || found.mode() & 0o004 == 0 {
-        return;
-    }
-    if found.len() == 0 && file.set_permissions(Permissions::from_mode(0o600)).is_ok() {
-        output::inform("note: the token's file is readable only by its owner (mode 0600)");
-    } else {
-        // Only Linux names the file behind a descriptor this way.
-        let remedy = match std::fs::read_link("/proc/self/fd/1") {
-            Ok(path) => format!("to fix that: chmod 600 {}", shell_path(path)),
-            Err(_) => "run chmod 600 on it".to_owned(),
-        };
-        output::inform(&format!("warning: every user can read the token's file; {remedy}"));
-    }
 }
 
 /// Looks up the counter's public key. Without a daemon, `agent` must be that key.

@@ -8,7 +8,6 @@ use homing_api::{Apply, HOMING};
 use homing_types::fleet::limits::NEVER;
 
 use super::args::PeriodArgs;
-use super::invite::protect_output;
 use super::report::{Report, report};
 use super::{Context, invitation_argument};
 use crate::commands::plan::PlanFlags;
@@ -46,7 +45,7 @@ pub(super) async fn extend(
     // `fleet extend TOKEN > FILE` saves the extended token; a terminal has no use for it.
     let is_read = out.format.is_json() || !std::io::stdout().is_terminal();
     if let Some(token) = extended.token.as_ref().filter(|_| is_read) {
-        protect_output();
+        crate::output::protect("token");
         out.value(&extended, token);
         context.advise(&line);
     } else {
