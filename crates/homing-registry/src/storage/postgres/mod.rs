@@ -11,15 +11,15 @@
 mod save;
 mod schema;
 mod search;
+mod url;
 mod writer;
 
-use std::str::FromStr;
 use std::sync::Arc;
 use std::time::Duration;
 
 use async_trait::async_trait;
 use homing_types::{Address, IpnsName, IpnsRecord, Name, NodeId, Now, Wall};
-use sqlx::postgres::{PgArguments, PgConnectOptions, PgPoolOptions, PgRow, PgSslMode};
+use sqlx::postgres::{PgArguments, PgPoolOptions, PgRow};
 use sqlx::{AssertSqlSafe, PgPool, Postgres, SqlSafeStr};
 
 pub use schema::SCHEMA_VERSION;
@@ -29,7 +29,7 @@ use super::generations::{self, LatestKey};
 use super::journal::{self, JournalEntry};
 use super::read::LiveCounts;
 use super::rows::int;
-use super::verified::{VerifiedCache, damaged};
+use super::verified::VerifiedCache;
 use super::words::IndexedText;
 use super::write::{self, Answer, Signed, Work};
 use super::{
@@ -60,11 +60,7 @@ impl PostgresStorage {
     /// [`StorageError::Database`] for an invalid URL or unreachable server, [`StorageError::Newer`]
     /// for an unsupported schema. Errors omit the URL, which may contain a password.
     pub async fn connect(url: &str) -> Outcome<Self> {
-        let pool = PgPoolOptions::new()
-            .max_connections(CONNECTIONS_MAX)
-            .acquire_timeout(ACQUIRE_TIMEOUT)
-            .connect_with(options(url)?)
-            .await?;
+        let pool = open_pool(url, CONNECTIONS_MAX).await?;
         schema::prepare(&pool).await?;
         let verified = Arc::new(VerifiedCache::default());
         let jobs = writer::start(pool.clone(), verified.clone());
@@ -76,8 +72,7 @@ impl PostgresStorage {
     /// # Errors
     /// As [`PostgresStorage::connect`].
     pub async fn probe(url: &str) -> Outcome<()> {
-        let pool = PgPoolOptions::new().max_connections(1).acquire_timeout(ACQUIRE_TIMEOUT);
-        let pool = pool.connect_with(options(url)?).await?;
+        let pool = open_pool(url, 1).await?;
         let checked = schema::check(&pool).await;
         pool.close().await;
         checked
@@ -99,19 +94,10 @@ impl PostgresStorage {
     }
 }
 
-fn options(url: &str) -> Outcome<PgConnectOptions> {
-    let mut options = PgConnectOptions::from_str(url)
-        .map_err(|_| damaged("invalid PostgreSQL URL; expected postgres://host/name"))?;
-    let names_authority =
-        ["sslrootcert=", "ssl-root-cert=", "ssl-ca="].iter().any(|key| url.contains(key))
-            || std::env::var_os("PGSSLROOTCERT").is_some();
-    let verifies = matches!(options.get_ssl_mode(), PgSslMode::VerifyCa | PgSslMode::VerifyFull);
-    if verifies && !names_authority {
-        let pem = homing_http::Outbound::current().authorities.local_pem();
-        options = options.ssl_root_cert_from_pem(pem.into_bytes());
-    }
-    // PgBouncer rejects this startup parameter by default, and no column is a float.
-    Ok(options.extra_float_digits(None))
+async fn open_pool(url: &str, size: u32) -> Outcome<PgPool> {
+    let (options, timeout) = url::parse(url)?;
+    let pool = PgPoolOptions::new().max_connections(size);
+    Ok(pool.acquire_timeout(timeout.unwrap_or(ACQUIRE_TIMEOUT)).connect_with(options).await?)
 }
 
 type Statement<'q> = sqlx::query::Query<'q, Postgres, PgArguments>;
