@@ -167,13 +167,15 @@ impl Node {
         loop {
             let error = match content.fetch_content(&plan.spec).await {
                 Err(error)
-                    if error.code == Code::NotFound && is_own && content.has_fleet().await =>
+                    if error.code == Code::NotFound
+                        && plan.reference.is_some()
+                        && content.has_fleet().await =>
                 {
                     error
                 }
                 ended => return ended,
             };
-            if self.shared.clock.mono().since(plan.began) >= KEEPER_RETURN_MAX {
+            if !is_own || self.shared.clock.mono().since(plan.began) >= KEEPER_RETURN_MAX {
                 // `not_found` would tell a job that it has never saved, and it would start from nothing.
                 return Err(ApiError::new(
                     Code::PeerOffline,

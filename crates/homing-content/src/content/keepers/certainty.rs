@@ -190,6 +190,10 @@ impl Content {
         if is_untracked && since > Wall(0) {
             return Ok(Some(Doubt::Slow));
         }
+        // A stand-in knows the members, but not which of them keep what.
+        if is_untracked && fleets.iter().any(|it| !it.ledger.relays().is_empty()) {
+            return Ok(Some(Doubt::NoRelay));
+        }
         let Recall { answered, silent, .. } = recall.unwrap_or_default();
         if !silent.is_empty() {
             return Ok(Some(self.away(&silent).await));
