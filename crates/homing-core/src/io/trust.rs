@@ -76,6 +76,9 @@ pub struct ShareOffer {
     /// The agent that has claimed it.
     #[n(7)]
     pub borrower: Option<NodeId>,
+    /// The last time for a claim if it has no end, so that a forgotten line does not work for ever.
+    #[n(8)]
+    pub lapses: Option<Wall>,
 }
 
 impl ShareOffer {
@@ -88,13 +91,13 @@ impl ShareOffer {
     /// Returns whether it can still be claimed.
     #[must_use]
     pub fn is_open(&self, now: Wall) -> bool {
-        self.borrower.is_none() && self.lapses() > now
+        self.borrower.is_none() && self.open_until().is_none_or(|end| end > now)
     }
 
-    /// Returns until when it can be claimed. A line that was forgotten must not work for ever.
+    /// Returns until when it can be claimed.
     #[must_use]
-    pub fn lapses(&self) -> Wall {
-        self.expires.unwrap_or(self.issued.after(crate::limits::SHARE_OFFER_LIFETIME))
+    pub fn open_until(&self) -> Option<Wall> {
+        self.expires.or(self.lapses)
     }
 }
 
@@ -127,4 +130,27 @@ pub enum ShareCommand {
         /// The maximum time to wait.
         timeout: Duration,
     },
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn an_unused_offer_lapses_unless_it_has_an_end() {
+        let day = |number: u64| Wall(0).after(Duration::from_hours(24 * number));
+        let offer = |expires| ShareOffer {
+            id: String::new(),
+            service: "llm".parse().unwrap(),
+            limits: CallLimits::default(),
+            requirement: None,
+            issued: day(0),
+            expires,
+            borrower: None,
+            lapses: Some(day(7)),
+        };
+        let open = |offer: ShareOffer| [6, 7, 30].map(|number| offer.is_open(day(number)));
+        assert_eq!(open(offer(None)), [true, false, false]);
+        assert_eq!(open(offer(Some(day(30)))), [true, true, false]);
+    }
 }

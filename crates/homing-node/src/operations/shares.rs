@@ -51,6 +51,7 @@ impl Node {
             issued: self.now().wall,
             expires: lifetime.map(|lifetime| self.end_after(lifetime)).transpose()?,
             borrower: None,
+            lapses: Some(self.now().wall.after(homing_core::limits::SHARE_OFFER_LIFETIME)),
         };
 
         let share = of_offer(&offer);
@@ -340,7 +341,7 @@ fn of_offer(offer: &ShareOffer) -> Share {
         peer: None,
         state: "unused".into(),
         expires: offer.expires.map(Stamp),
-        lapses: Some(Stamp(offer.lapses())),
+        lapses: offer.open_until().map(Stamp),
         limits: if offer.limits.is_empty() { Vec::new() } else { vec![limits] },
         require: offer.requirement.as_ref().map(ToString::to_string),
     }

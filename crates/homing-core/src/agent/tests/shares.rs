@@ -24,6 +24,7 @@ fn offer(world: &mut World, owner: u8, service: &str, seconds: u64) -> ShareSecr
         issued: now,
         expires: Some(now.after(secs(seconds))),
         borrower: None,
+        lapses: None,
     };
     world.command(owner, Command::Share(ShareCommand::Offer(Box::new(offer)))).unwrap();
     secret
