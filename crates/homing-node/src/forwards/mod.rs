@@ -93,15 +93,17 @@ impl Node {
         let mut saved = self.saved_forwards().await?;
         let old = self.forward_at(&rule.local);
         let plan = self.plan_forward(&rule, old.as_ref(), &saved)?;
-        if !plan.goes_ahead(&request.apply)? || !plan.changed {
-            return Ok(Done::after(plan));
-        }
 
-        // A new address that is in use is refused. One that was ours is free once we have stopped.
+        // A new address that is in use is refused, in a dry run too. One that was ours is free once we
+        // have stopped.
         let listener = match old {
             None => Some(LocalListener::bind(&rule.local).await?),
             Some(_) => None,
         };
+        if !plan.goes_ahead(&request.apply)? || !plan.changed {
+            return Ok(Done::after(plan));
+        }
+
         saved.put(rule.clone(), source);
         self.write_forwards(saved).await?;
         if old.as_ref() != Some(&rule) {

@@ -53,11 +53,13 @@ pub(crate) async fn run(session: &Session, UpArgs { start: args, dry_run }: &UpA
 }
 
 async fn start_or_update(session: &Session, args: &StartArgs) -> Outcome {
+    // This has to see the saved flags before `--reset` forgets them.
+    let start = plan_start(session, args);
     args.prepare(session)?;
     let daemon = match running(session).await? {
         Some(daemon) => daemon,
         None => match expose_flags::start(session, args).await {
-            Ok(()) => return start::report_start(session, args, &starting()).await,
+            Ok(()) => return start::report_start(session, args, &start).await,
             // Another command has started the daemon first.
             Err(error) if error.code == Code::AlreadyExists => {
                 running(session).await?.ok_or(error)?
@@ -97,12 +99,42 @@ pub(super) fn starting() -> Plan {
     plan
 }
 
+/// Plans a start with these flags. Only a daemon can compare its services and memberships with them.
+fn plan_start(session: &Session, args: &StartArgs) -> Plan {
+    let mut plan = starting();
+    if args.reset && session.home.saved_flags().exists() {
+        plan.change("forget the saved flags, with the services and forwards that they gave");
+    }
+
+    // Damaged settings fail the start, which then says why.
+    let mut wanted = config::layers(session).unwrap_or_default();
+    let present = wanted.settings();
+    for (key, text) in args.settings() {
+        drop(wanted.flag(key, &text));
+    }
+    for (old, new) in present.iter().zip(wanted.settings()) {
+        if old.value != new.value {
+            plan.change(format!("change the setting {}", new.key));
+        }
+    }
+
+    for (flag, given) in [("--expose", &args.expose), ("--forward", &args.forward)] {
+        if !given.is_empty() {
+            plan.change(format!("apply {flag}, in place of what that flag gave before"));
+        }
+    }
+    if matches!(args.join.credential(), Ok(Some(_))) {
+        plan.change("join with the token, unless the agent has done so");
+    }
+    plan
+}
+
 /// Works out what [`start_or_update`] would do.
 async fn foresee(session: &Session, args: &StartArgs) -> Result<Plan, ApiError> {
     args.check(session)?;
     let Some(daemon) = running(session).await? else {
         ExposeFlags::parse(args)?;
-        return Ok(starting());
+        return Ok(plan_start(session, args));
     };
 
     let mut plan = plan_restart(session, args, &daemon).await?;
