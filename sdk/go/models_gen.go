@@ -1018,7 +1018,7 @@ type ExposeRequest struct {
 	HeaderFile string `json:"header_file,omitzero"`
 	// Whether those headers may go unencrypted to another host of the local network.
 	AllowPlainHTTP bool `json:"allow_plain_http,omitzero"`
-	// A command's variables. With any, it gets only a few of the daemon's. A row hides the values.
+	// A command's variables. It gets only a few of the daemon's. A row hides the values.
 	Env map[string]string `json:"env,omitzero"`
 	// The absolute paths of files with NAME=VALUE lines. Later files and env take precedence.
 	EnvFiles []string `json:"env_files,omitzero"`
@@ -1246,7 +1246,7 @@ type FleetChange struct {
 	Changed bool `json:"changed"`
 	// The known members that lost their membership.
 	Removed []string `json:"removed"`
-	// The invitation used by a removed member; it can still admit new keys.
+	// The invitation used by a removed member, if that can still admit new keys.
 	Invitation string `json:"invitation,omitzero"`
 	// Whether a running member has the change and is passing it on.
 	Published bool `json:"published"`
@@ -2981,6 +2981,8 @@ type RemoveMember struct {
 	Fleet string `json:"fleet,omitzero"`
 	// The member's name, address or node ID.
 	Member string `json:"member"`
+	// Whether its invitation stays open, so that its token can still admit new keys.
+	KeepInvitation bool `json:"keep_invitation,omitzero"`
 	// Whether only to work out the change. The result's plan says what it would do.
 	DryRun bool `json:"dry_run,omitzero"`
 	// The basis of a plan that was reviewed. If the state has moved on since, the change fails
@@ -3269,8 +3271,6 @@ type ServiceView struct {
 	Name string `json:"name"`
 	// The local resource behind a service, with … in place of whatever could be a secret.
 	Target Target `json:"target"`
-	// The names of the daemon's variables that a command inherits, and that look like secrets.
-	InheritedSecrets []string `json:"inherited_secrets,omitzero"`
 	// How traffic to the target is handled.
 	Mode Mode `json:"mode"`
 	// Whether Host and Origin are forwarded unchanged.
@@ -3299,7 +3299,7 @@ type ServiceView struct {
 	HeaderFile string `json:"header_file,omitzero"`
 	// Whether those headers may go unencrypted to another host of the local network.
 	AllowPlainHTTP bool `json:"allow_plain_http,omitzero"`
-	// A command's variables. With any, it gets only a few of the daemon's. A row hides the values.
+	// A command's variables. It gets only a few of the daemon's. A row hides the values.
 	Env map[string]string `json:"env,omitzero"`
 	// The absolute paths of files with NAME=VALUE lines. Later files and env take precedence.
 	EnvFiles []string `json:"env_files,omitzero"`
@@ -3375,6 +3375,8 @@ type Share struct {
 	State string `json:"state"`
 	// When it ends; unset means never.
 	Expires time.Time `json:"expires,omitzero"`
+	// Until when its line can be used; absent once it has been.
+	Lapses time.Time `json:"lapses,omitzero"`
 	// The limits on calls to it; absent without any.
 	Limits []ServiceLimits `json:"limits,omitzero"`
 	// The evidence that the borrower must present.

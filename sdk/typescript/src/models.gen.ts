@@ -1028,7 +1028,7 @@ export interface ExposeRequest {
   header_file?: string | null;
   /** Whether those headers may go unencrypted to another host of the local network. */
   allow_plain_http?: boolean;
-  /** A command's variables. With any, it gets only a few of the daemon's. A row hides the values. */
+  /** A command's variables. It gets only a few of the daemon's. A row hides the values. */
   env?: { [key: string]: string };
   /** The absolute paths of files with `NAME=VALUE` lines. Later files and `env` take precedence. */
   env_files?: Array<string>;
@@ -1260,7 +1260,7 @@ export interface FleetChange {
   changed: boolean;
   /** The known members that lost their membership. */
   removed: Array<string>;
-  /** The invitation used by a removed member; it can still admit new keys. */
+  /** The invitation used by a removed member, if that can still admit new keys. */
   invitation: string | null;
   /** Whether a running member has the change and is passing it on. */
   published: boolean;
@@ -3028,6 +3028,8 @@ export interface RemoveMember {
   fleet?: string | null;
   /** The member's name, address or node ID. */
   member: string;
+  /** Whether its invitation stays open, so that its token can still admit new keys. */
+  keep_invitation?: boolean;
   /** Whether only to work out the change. The result's `plan` says what it would do. */
   dry_run?: boolean;
   /** The `basis` of a plan that was reviewed. If the state has moved on since, the change fails with
@@ -3321,8 +3323,6 @@ export interface ServiceView {
   name: string;
   /** The local resource behind a service, with `…` in place of whatever could be a secret. */
   target: Target;
-  /** The names of the daemon's variables that a command inherits, and that look like secrets. */
-  inherited_secrets?: Array<string>;
   /** How traffic to the target is handled. */
   mode: Mode;
   /** Whether `Host` and `Origin` are forwarded unchanged. */
@@ -3350,7 +3350,7 @@ export interface ServiceView {
   header_file?: string | null;
   /** Whether those headers may go unencrypted to another host of the local network. */
   allow_plain_http?: boolean;
-  /** A command's variables. With any, it gets only a few of the daemon's. A row hides the values. */
+  /** A command's variables. It gets only a few of the daemon's. A row hides the values. */
   env?: { [key: string]: string };
   /** The absolute paths of files with `NAME=VALUE` lines. Later files and `env` take precedence. */
   env_files?: Array<string>;
@@ -3426,6 +3426,8 @@ export interface Share {
   state: string;
   /** When it ends; `null` means never. */
   expires: string | null;
+  /** Until when its line can be used; absent once it has been. */
+  lapses?: string | null;
   /** The limits on calls to it; absent without any. */
   limits?: Array<ServiceLimits>;
   /** The evidence that the borrower must present. */

@@ -1465,7 +1465,7 @@ class FleetChange(Model):
     removed: list[str]
     """The known members that lost their membership."""
     invitation: str | None = None
-    """The invitation used by a removed member; it can still admit new keys."""
+    """The invitation used by a removed member, if that can still admit new keys."""
     published: bool
     """Whether a running member has the change and is passing it on."""
     confirmed_by: int
@@ -3332,8 +3332,6 @@ class ServiceView(Model):
     """The name that peers and `--allow` use."""
     target: Target
     """The local resource behind a service, with `…` in place of whatever could be a secret."""
-    inherited_secrets: list[str] = dataclasses.field(default_factory=list)
-    """The names of the daemon's variables that a command inherits, and that look like secrets."""
     mode: Mode
     """How traffic to the target is handled."""
     keep_host: bool
@@ -3366,8 +3364,7 @@ class ServiceView(Model):
     allow_plain_http: bool = False
     """Whether those headers may go unencrypted to another host of the local network."""
     env: dict[str, str] = dataclasses.field(default_factory=dict)
-    """A command's variables. With any, it gets only a few of the daemon's. A row hides the
-    values."""
+    """A command's variables. It gets only a few of the daemon's. A row hides the values."""
     env_files: list[str] = dataclasses.field(default_factory=list)
     """The absolute paths of files with `NAME=VALUE` lines. Later files and `env` take
     precedence."""
@@ -3434,6 +3431,8 @@ class Share(Model):
     """`unused`, `active`, `expired`, `ended`, or `inactive` while the peer does not consent."""
     expires: datetime | None = None
     """When it ends; `None` means never."""
+    lapses: datetime | None = None
+    """Until when its line can be used; absent once it has been."""
     limits: list[ServiceLimits] = dataclasses.field(default_factory=list)
     """The limits on calls to it; absent without any."""
     require: str | None = None

@@ -170,7 +170,7 @@ class FleetOperations(Operations):
         keep_invitation: bool = False,
         **apply: Unpack[Apply],
     ) -> models.FleetChange:
-        """Removes a member and resets its streams. That closes its invitation, unless you keep it."""
+        """Removes a member and resets its streams. By default, that closes its invitation."""
         request = post(
             "/v1/fleets/remove",
             member=identify(member),
@@ -199,7 +199,8 @@ class FleetOperations(Operations):
         """Revokes an invitation by its ID or token, and removes everyone who used it.
 
         It also takes the name of a delegate or a trusted relay. The members that a relay confirmed
-        stay; if its key was `stolen`, only the listed ones do. A delegate's stay with `keep_members`.
+        stay; if its key was `stolen`, only the listed ones do. A delegate's members stay only with
+        `keep_members`.
         """
         request = post(
             "/v1/fleets/revoke",
