@@ -140,7 +140,7 @@ test("the page keeps its facts and says so when the daemon goes away", async () 
   const agent = await mesh.isolated("leaving");
   const page = await browser.signIn(agent);
   await agent.stop();
-  await sees(page.getByRole("alert"), "The daemon is not responding");
+  await sees(page.getByRole("alert"), "The console is not responding");
   await sees(page.locator("h1"), "Overview");
   await assertAccessible(page);
 });

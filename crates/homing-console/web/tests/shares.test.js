@@ -73,6 +73,35 @@ test("a line without a relay is said to work on this network only, and a bad end
   await sees(await lend(alone, "docs"), "This line works on this network only");
 });
 
+test("a choice does not pass to another service when the list changes", async () => {
+  const page = await browser.signIn(owner);
+  await page.goto("/services");
+  const list = page.getByLabel("Service to lend");
+  await list.selectOption("docs");
+
+  await owner.run("expose", "--name", "archive", "--", "echo", "archive");
+  await list.locator("option[value=archive]").waitFor({ state: "attached" });
+  assert.equal(await list.inputValue(), "docs");
+
+  await list.selectOption("archive");
+  await owner.run("expose", "rm", "archive");
+  await list.locator("option[value=archive]").waitFor({ state: "detached" });
+  assert.equal(await list.inputValue(), "");
+});
+
+test("a double click lends once", async () => {
+  const before = (await lent()).length;
+  const page = await browser.signIn(owner);
+  await page.goto("/services");
+  await page.getByLabel("Service to lend").selectOption("docs");
+  await page.getByRole("button", { name: "Lend", exact: true }).dblclick();
+  await page.getByRole("button", { name: "Copy the line" }).waitFor();
+
+  const unused = (await lent()).filter((share) => share.state === "unused");
+  assert.equal((await lent()).length, before + 1);
+  await owner.run("share", "end", unused.at(-1).id);
+});
+
 test("a read-only console, a peer's console and a form without its token change no share", async () => {
   await owner.run("share", "docs");
   const ids = async () => (await lent()).map((share) => share.id);

@@ -97,5 +97,6 @@ fn the_option_is_refused_where_the_key_could_leak() {
         assert!(said.contains("code: usage") && !said.contains(KEY), "{said}");
     }
     home.json(&["expose", "unix:none", "--header-file", &file]);
-    assert!(home.run(&["expose", dir]).stderr.contains("could download the header file"));
+    let everything = home.run(&["expose", dir, "--exclude", "!*"]);
+    assert!(everything.stderr.contains("could download the header file"));
 }

@@ -285,7 +285,7 @@ fn a_label_keeps_its_address_and_its_epoch() {
     let (mut ci, store, host) = (Home::new(), Home::new(), Home::new());
     let secret = file(&store, "owner");
     ci.json(&["key", "owner-secret", &secret]);
-    assert_eq!(ci.failure(&["key", "owner-secret", &secret])["code"], "already_exists");
+    assert_eq!(ci.json(&["key", "owner-secret", &secret])["changed"], false);
     let text = fs::read_to_string(&secret).unwrap();
     ci.variables.push(("HOMING_OWNER_SECRET", text.clone().into()));
     let [first, second, third] = ["1", "2", "3"].map(|name| file(&store, name));
@@ -303,7 +303,7 @@ fn a_label_keeps_its_address_and_its_epoch() {
     host.json(&["key", "import", &first]);
     let imported = host.json(&["key", "import", &second]);
     assert_eq!(host.failure(&["key", "import", &first])["code"], "key_replaced");
-    let mut piped = host.command(&["key", "issue", "w-1", "--root", "-", "--json"]);
+    let mut piped = host.command(&["key", "issue", "w-1", "--renew", "--root", "-", "--json"]);
     let output = piped.stdin(fs::File::open(&secret).unwrap()).output().unwrap();
     for key in [imported, serde_json::from_slice(&output.stdout).unwrap()] {
         assert_eq!((&key["address"], &key["changed"]), (&stolen["address"], &true.into()));

@@ -54,9 +54,8 @@ fn expect_nothing_shown(home: &Home) {
 fn a_command_gets_its_variables_whichever_shell_starts_the_daemon() {
     let host = Home::offline();
     succeed(&host, &[("OTHER_TOKEN", "s3cret-other")], &["up", "--hostname", "host"]);
-    let note = succeed(&host, &[], &["expose", "--name", "all", "--", "env"]).stderr;
-    assert!(note.contains("OTHER_TOKEN"), "{note}");
-    assert!(printed(&host, "all").contains("OTHER_TOKEN=s3cret-other"));
+    succeed(&host, &[], &["expose", "--name", "all", "--", "env"]);
+    assert!(!printed(&host, "all").contains("OTHER_TOKEN"));
 
     fs::create_dir(host.path("bin")).unwrap();
     std::os::unix::fs::symlink("/bin/sh", host.path("bin/own-shell")).unwrap();
@@ -84,7 +83,8 @@ fn a_declaration_keeps_its_hidden_values_through_a_restart() {
     succeed(&host, &shell, &["up"]);
     succeed(&host, &shell, &["config", "list"]);
     let other = text.replace("s3cret-a", "s3cret-c");
-    assert_eq!(in_shell(&host, &[("HOMING_EXPOSE", &other)], &["up"]).code, 8);
+    let plan = succeed(&host, &[("HOMING_EXPOSE", &other)], &["up", "--dry-run"]).stdout;
+    assert!(plan.starts_with("would restart"), "{plan}");
     succeed(&host, &[], &["restart"]);
     assert_eq!(printed(&host, "a"), "s3cret-a s3cret-b\n");
     expect_nothing_shown(&host);
@@ -194,7 +194,7 @@ fn what_the_owner_adds_to_an_import_outlasts_the_next() {
     assert_eq!(import(&host, &servers, &[]), ["keep"]);
     assert_eq!(row()["target"]["cwd"], "/");
     assert!(
-        row()["sticky"] == true && row()["env"] == json!({"NEW": "…", "OWN": "…"}),
+        row()["sticky"] == true && row()["env"] == json!({"ITS_KEY": "…", "NEW": "…", "OWN": "…"}),
         "{}",
         row()
     );

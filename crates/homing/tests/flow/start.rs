@@ -107,19 +107,20 @@ fn an_unknown_peer_is_not_found_and_a_raw_request_answers_as_the_command() {
 }
 
 #[test]
-fn up_reports_settings_that_need_a_restart() {
+fn a_setting_takes_effect_with_the_next_up() {
     let home = Home::new();
     home.json(&["up", "--listen", "127.0.0.1:0"]);
     assert!(!home.run(&["up"]).stderr.contains("note:"));
     home.json(&["config", "set", "dns.listen", "127.0.0.1:55399"]);
-    let again = home.run(&["up"]);
-    assert!(again.stdout.starts_with("unchanged"), "{again:?}");
-    assert!(again.stderr.contains("dns.listen changed since this daemon started"), "{again:?}");
     // The resolver files are printed with a note that the server is not running yet.
     let setup = home.run(&["dns", "setup", "--print"]);
     assert!(
         setup.code == 0 && setup.stderr.contains("nothing is listening on 127.0.0.1:55399 yet")
     );
+
+    home.json(&["config", "set", "dns.listen", "127.0.0.1:0"]);
+    let again = home.run(&["up"]);
+    assert!(again.stderr.contains("because the setting dns.listen has changed"), "{again:?}");
 }
 
 #[test]

@@ -41,6 +41,10 @@ from = 'tag:worker'
 to = 'tag:db'
 services = ['backup', 'ledger']
 action = 'deny'
+[[rule]]
+from = '*'
+to = '*'
+services = ['docs']
 ";
 
 /// Waits until the seven steps have these states: `+` for ok, `x` for failed and `?` for unknown.
@@ -247,7 +251,7 @@ fn the_members_of_a_tag_that_deny_a_request_are_named() {
     let rule = "from = '*'\nto = 'db-2'\nservices = ['web']\npaths = ['/admin']\naction = 'deny'";
     set_policy(admin, &format!("{POLICY}[[rule]]\n{rule}\n"));
     let steps = until_steps(admin, "self tag:db web --path /admin", "++++++~");
-    assert!(text(&steps[2]["detail"]).contains("denied at db-2 (research rule 6)"), "{steps}");
+    assert!(text(&steps[2]["detail"]).contains("denied at db-2 (research rule 7)"), "{steps}");
     until_steps(admin, "self tag:db web --path /docs", "++++++~");
 
     let third = admin.run(&["fleet", "policy", "test", "worker-3", "db-1", "vault", "--json"]);

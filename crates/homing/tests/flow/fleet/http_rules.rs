@@ -35,6 +35,10 @@ from = '*'
 to = '*'
 services = ['rare']
 rate = '1/h'
+[[rule]]
+from = '*'
+to = '*'
+services = ['web']
 ";
 const UPGRADE: &str = "GET /admin/socket HTTP/1.1\r\nHost: x\r\nConnection: Upgrade\r\n\
                        Upgrade: websocket\r\nSec-WebSocket-Key: a\r\n\r\n";

@@ -52,7 +52,7 @@ fn mistakes_are_explained_without_a_daemon() {
     let home = Home::new();
     assert_eq!(home.failure(&["fleet", "invite"])["code"], "not_found");
     home.json(&["fleet", "create", "research"]);
-    assert_eq!(home.failure(&["fleet", "create", "research"])["code"], "already_exists");
+    assert_eq!(home.json(&["fleet", "create", "research"])["changed"], false);
     assert_eq!(home.failure(&["fleet", "invite", "--tag", "My Tag"])["code"], "usage");
     assert_eq!(home.failure(&["fleet", "invite", "--uses", "1"])["code"], "daemon_not_running");
 

@@ -170,7 +170,7 @@ fn a_guest_with_a_freed_name_gets_neither_messages_nor_the_audit_log() {
     worker.kill();
     worker.start(&flags);
     worker.json(&["send", "vault", "private"]);
-    admin.json(&["fleet", "remove", "vault"]);
+    admin.json(&["fleet", "remove", "vault", "--keep-invitation"]);
 
     let mut guest = start(&invite(admin, &["--tag", "guest"]));
     worker.kill();

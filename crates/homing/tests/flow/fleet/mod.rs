@@ -8,6 +8,7 @@ mod choosing;
 mod clock;
 mod copies;
 mod databases;
+mod defaults;
 mod explain;
 mod failing;
 mod fan;

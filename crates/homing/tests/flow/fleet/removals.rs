@@ -18,7 +18,8 @@ fn a_removed_member_returns_only_when_it_is_readmitted() {
     let command = format!("homing fleet readmit {id} --fleet research");
     assert!(text(&refused["hint"]).ends_with(&command), "{refused}");
 
-    assert_eq!(admin.failure(&["fleet", "readmit", &admin.node_id()])["code"], "not_found");
+    assert_eq!(admin.json(&["fleet", "readmit", &admin.node_id()])["changed"], false);
+    assert_eq!(admin.failure(&["fleet", "readmit", &"ab".repeat(32)])["code"], "not_found");
     admin.json(&["fleet", "readmit", &id[..10]]);
     until_state(&worker, "member");
     ping(&worker, "laptop.research");

@@ -10,7 +10,8 @@ use crate::support::Home;
 fn policy(action: &str, from: &str, to: &str) -> String {
     format!(
         "default = 'allow'\n[groups]\nkept = ['worker']\n\
-         [[rule]]\nfrom = {from}\nto = {to}\nservices = ['echo']\naction = '{action}'"
+         [[rule]]\nfrom = {from}\nto = {to}\nservices = ['echo']\naction = '{action}'\n\
+         [[rule]]\nfrom = 'tag:guest'\nto = 'tag:guest'\nservices = ['db']\naction = 'deny'"
     )
 }
 

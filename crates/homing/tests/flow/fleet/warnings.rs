@@ -50,7 +50,7 @@ fn the_key_holder_and_the_members_are_warned_before_and_after_an_invitation_ends
     until_members(&admin, 2);
     ping(&worker, "laptop.research");
     until_no_warning(&admin);
-    set_policy(&admin, "default = 'allow'\n[[rule]]\nfrom = '*'\nto = '*'\nservices = ['ping']");
+    set_policy(&admin, "default = 'allow'\n[[rule]]\nfrom = '*'\nto = '*'\nservices = ['tun']");
     for home in [&admin, &worker] {
         let log = || read_to_string(home.path("run.log")).unwrap();
         until("the policy is logged", || log().contains("fleet research: policy version 2"));

@@ -305,7 +305,13 @@ impl History {
             Act::Remove(id) => {
                 self.free_name(
                     &names[id],
-                    &["fleet", "remove", &self.hosts[&id].node_id.clone(), "--yes"],
+                    &[
+                        "fleet",
+                        "remove",
+                        &self.hosts[&id].node_id.clone(),
+                        "--keep-invitation",
+                        "--yes",
+                    ],
                 );
             }
             Act::StrangerTakesName(_) => {
@@ -367,7 +373,12 @@ impl History {
     fn remove_in_an_outage(&mut self, removed: Id, moving: Id) {
         let relay = self.relay.take().unwrap();
         relay.json(&["down"]);
-        let change = self.laptop.json(&["fleet", "remove", &self.hosts[&removed].node_id]);
+        let change = self.laptop.json(&[
+            "fleet",
+            "remove",
+            &self.hosts[&removed].node_id,
+            "--keep-invitation",
+        ]);
         assert_eq!(change["published"], false);
         self.move_with_only_the_key(moving);
         self.relay = Some(relay_at(&self.relay_port, relay).0);
