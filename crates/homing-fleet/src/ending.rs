@@ -130,19 +130,13 @@ impl Admin<'_> {
     #[boxed]
     pub(crate) async fn carry_out(&self, ending: &Ending) -> Result<FleetChange, ApiError> {
         let mut ledger = ending.ledger.clone();
-        if !ending.adoptions.is_empty() {
-            if let late @ [_, ..] = &self.hand_over(&ledger, &ending.adoptions).await?[..] {
-                let members = words::count(late.len(), "member");
-                return Err(ApiError::new(Code::Timeout, "the delegate was not revoked")
-                    .why(format!(
-                        "{members}, such as {}, would not have stayed",
-                        late[0].fmt_short()
-                    ))
-                    .hint(format!(
-                        "retry, or check them: {HOMING} fleet members {}",
-                        ledger.name()
-                    )));
-            }
+        if !ending.adoptions.is_empty()
+            && let late @ [_, ..] = &self.hand_over(&ledger, &ending.adoptions).await?[..]
+        {
+            let members = words::count(late.len(), "member");
+            return Err(ApiError::new(Code::Timeout, "the delegate was not revoked")
+                .why(format!("{members}, such as {}, would not have stayed", late[0].fmt_short()))
+                .hint(format!("retry, or check them: {HOMING} fleet members {}", ledger.name())));
         }
         let retention = ledger.retention(ending.retained.iter().copied());
         if !retention.is_empty() {

@@ -73,7 +73,7 @@ impl State {
         facts.online && !facts.relays.is_empty()
     }
 
-    /// Works like [`Shared::emit`] for a caller that cannot wait.
+    /// Works like `emit` for a caller that cannot wait.
     pub(crate) fn emit_soon(&self, input: Input) {
         let events = self.events.clone();
         task::spawn(async move { events.send(TransportEvent::Input(input)).await.ok() });

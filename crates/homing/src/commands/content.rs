@@ -24,7 +24,8 @@ pub(crate) enum ContentCommand {
     Add {
         /// The file or folder to store
         file: PathBuf,
-        /// Leave this name, path or pattern out of the folder, such as '*.log'; '!NAME' includes what is left out by default; repeatable
+        /// Leave this name, path or pattern out of the folder, such as '*.log'; '!NAME' includes what is
+        /// left out by default; repeatable
         #[arg(long, value_name = "PATTERN")]
         exclude: Vec<String>,
     },

@@ -47,7 +47,7 @@ use crate::session::Session;
 pub(crate) enum McpCommand {
     /// Expose an MCP server to trusted peers; persists across restarts
     #[command(after_help = help_text!("mcp-expose"))]
-    Expose(expose::ExposeArgs),
+    Expose(Box<expose::ExposeArgs>),
     /// Expose the MCP servers in an assistant's configuration file
     #[command(after_help = help_text!("mcp-import"))]
     Import(import::ImportArgs),

@@ -29,7 +29,8 @@ pub(crate) struct PublishArgs {
     /// Store a copy of this file or folder and point the reference to it
     #[arg(long, value_name = "PATH")]
     file: Option<PathBuf>,
-    /// Leave this name, path or pattern out of the folder, such as '*.log'; '!NAME' includes what is left out by default; repeatable
+    /// Leave this name, path or pattern out of the folder, such as '*.log'; '!NAME' includes what is
+    /// left out by default; repeatable
     #[arg(long, value_name = "PATTERN", conflicts_with = "value")]
     exclude: Vec<String>,
     /// Have these agents or tags keep copies, for this and later versions

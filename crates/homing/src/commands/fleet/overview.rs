@@ -109,15 +109,17 @@ fn text(details: &FleetDetails, ledger: &Ledger, members: &[FleetMember]) -> Str
         ("other invitation", format!("{id:.10}, {}", words::count(count, "member")))
     }));
     let table = Table::of(&invitations)
-        .column("INVITATION", |s| format!("{:.10}", s.invitation.id))
-        .list("LABEL", |s| &s.invitation.label)
+        .column("INVITATION", |s| {
+            let label = s.invitation.label.as_ref().map_or_default(|label| format!(" ({label})"));
+            format!("{:.10}{label}", s.invitation.id)
+        })
         .column("TAGS", |s| s.invitation.tags.join(","))
         .list("NAME", |s| &s.invitation.name)
         .column("USES", uses)
         .column("STATE", state)
         .list("MEMBERS", member_count)
         .list("THEY STAY", stay)
-        .optional(&["LABEL", "USES", "NAME"]);
+        .optional(&["USES", "NAME"]);
     let gap = if invitations.is_empty() { "" } else { "\n" };
     fields(&pairs) + gap + &table.render_or("")
 }
