@@ -89,7 +89,9 @@ export class LiveScreen {
       const advice =
         "This page shows the last known state. The console or its daemon has stopped. " +
         "To continue, run homing console, after homing up if necessary.";
-      this.#report(page?.querySelector(".callout") ?? callout("bad", "The console is not responding", advice));
+      this.#report(
+        page?.querySelector(".callout") ?? callout("bad", "The console is not responding", advice),
+      );
       return;
     }
     this.#report();
