@@ -95,7 +95,7 @@ test("an old page cannot change access that has changed since", async () => {
   await owner.run("approve", peer.id, "--allow", "ping");
   await page.getByLabel("Allowed services").fill("web");
   await press(page, "Update access");
-  await sees(page, "has changed since it was shown");
+  await sees(page, "was changed while you were reviewing it");
   assert.deepEqual((await trustIn(peer)).allowed, ["ping"]);
 });
 
