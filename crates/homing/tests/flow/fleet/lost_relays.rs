@@ -90,7 +90,7 @@ fn absent_hosts_return_to_a_restricted_relay_that_was_rebuilt_twice() {
     // The backup lacks this removal, so only `store` can bring it back.
     let removed = join(clock.home(), "removed", &token);
     removed.json(&["down"]);
-    laptop.json(&["fleet", "remove", "removed"]);
+    laptop.json(&["fleet", "remove", "removed", "--keep-invitation"]);
     store.until_json(&["fleet", "show"], |show| show["removals"][0].is_object());
 
     let admin = clock.home();
