@@ -2,6 +2,7 @@
 
 use std::fmt;
 
+use homing_fleet::policy_file;
 use serde_json::json;
 use sha2::{Digest, Sha256};
 
@@ -137,7 +138,11 @@ impl Generator {
             });
         }
         list.retain(|rule| !rule.services.is_empty());
-        Rules { allows_rest: self.pick(&[true, true, false]), list }
+        let mut rules = Rules { allows_rest: self.pick(&[true, true, false]), list };
+        while let Some(number) = rules.first_without_effect() {
+            rules.list.remove(number - 1);
+        }
+        rules
     }
 
     pub(super) fn case(&mut self, route: Route, rules: &Rules) -> Case {
@@ -175,6 +180,17 @@ impl Rule {
 }
 
 impl Rules {
+    /// Finds a rule for which the policy would be refused.
+    fn first_without_effect(&self) -> Option<usize> {
+        let policy = policy_file::parse(&self.to_string()).unwrap();
+        let warnings = policy_file::warnings(&policy, None);
+        (1..=self.list.len()).find(|number| {
+            let starts = ["limits", "changes"].map(|verb| format!("rule {number} {verb} nothing"));
+            !policy.shadows_of(*number).is_empty()
+                || warnings.iter().any(|it| starts.iter().any(|start| it.starts_with(start)))
+        })
+    }
+
     /// Returns whether a rule, read literally, denies what a target has seen at `path`. The daemon's
     /// predictions share code with its guards, so they could be wrong together.
     pub(super) fn deny(&self, case: &Case, path: &str) -> bool {
