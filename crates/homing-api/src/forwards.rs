@@ -12,13 +12,18 @@ use crate::plan::Apply;
 use crate::schema::{Schema, described};
 use crate::{ApiError, Code};
 
-/// A local address and the service to which it leads, written as `LOCAL=PEER/SERVICE`.
+/// Follows a rule that other users may use, as it follows the arguments of `homing forward`.
+const SHARED: &str = " --shared";
+
+/// A local address and the service to which it leads, written as `LOCAL=PEER/SERVICE [--shared]`.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct ForwardRule {
     /// Where the daemon listens.
     pub local: LocalAddress,
     /// Where each connection goes.
     pub to: PeerService,
+    /// Whether other users and web pages may use a port on loopback.
+    pub shared: bool,
 }
 
 impl ForwardRule {
@@ -26,10 +31,11 @@ impl ForwardRule {
     ///
     /// # Errors
     /// `usage` if one is invalid, or if the daemon could not listen at that place after a restart.
-    pub fn new(local: &str, to: &str) -> Result<Self, ApiError> {
+    pub fn new(local: &str, to: &str, shared: bool) -> Result<Self, ApiError> {
         let refuse =
             |why: String| ApiError::new(Code::Usage, why).hint("for example: 5432=db/postgres");
-        let rule = Self { local: local.parse().map_err(refuse)?, to: to.parse().map_err(refuse)? };
+        let rule =
+            Self { local: local.parse().map_err(refuse)?, to: to.parse().map_err(refuse)?, shared };
         let why = match &rule.local {
             LocalAddress::Udp(_) => "a UDP forward cannot be saved",
             LocalAddress::Tcp(host) if host.port == 0 => "a saved forward needs a fixed port",
@@ -44,15 +50,16 @@ impl FromStr for ForwardRule {
     type Err = String;
 
     fn from_str(text: &str) -> Result<Self, String> {
-        let halves = text.rsplit_once('=');
+        let shared = text.trim_end().strip_suffix(SHARED);
+        let halves = shared.unwrap_or(text).rsplit_once('=');
         let (local, to) = halves.ok_or("expected LOCAL=PEER/SERVICE, such as 5432=db/postgres")?;
-        Self::new(local.trim(), to.trim()).map_err(|error| error.message)
+        Self::new(local.trim(), to.trim(), shared.is_some()).map_err(|error| error.message)
     }
 }
 
 impl fmt::Display for ForwardRule {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(f, "{}={}", self.local, self.to)
+        write!(f, "{}={}{}", self.local, self.to, if self.shared { SHARED } else { "" })
     }
 }
 
@@ -66,6 +73,9 @@ pub struct SaveForward {
     pub local: String,
     /// Where each connection goes: `PEER/SERVICE` or `tag:TAG/SERVICE`.
     pub to: String,
+    /// Whether other users of the machine, and any web page, may use a port on loopback.
+    #[serde(default, skip_serializing_if = "Not::not")]
+    pub shared: bool,
     /// Whether it comes from `homing up --forward`, so that `--forward ''` removes it.
     #[serde(default, skip_serializing_if = "Not::not")]
     pub from_flag: bool,
@@ -94,6 +104,9 @@ pub struct SavedForward {
     pub local: String,
     /// Where each connection goes.
     pub to: String,
+    /// Whether other users of the machine, and any web page, may use a port on loopback.
+    #[serde(default, skip_serializing_if = "Not::not")]
+    pub shared: bool,
     /// How it got into the list.
     pub source: ServiceSource,
     /// Why the daemon is not listening. It keeps trying.

@@ -8,7 +8,7 @@
 //! ```
 
 use std::fmt;
-use std::net::Ipv6Addr;
+use std::net::{IpAddr, Ipv6Addr};
 use std::path::PathBuf;
 use std::str::FromStr;
 
@@ -49,6 +49,15 @@ impl FromStr for LocalAddress {
             Some(("tcp", rest)) => rest.parse().map(LocalAddress::Tcp),
             _ => text.parse().map(LocalAddress::Tcp),
         }
+    }
+}
+
+impl LocalAddress {
+    /// Returns whether it is a port that only this machine can reach.
+    #[must_use]
+    pub fn is_loopback(&self) -> bool {
+        let (Self::Tcp(at) | Self::Udp(at)) = self else { return false };
+        at.host == "localhost" || at.host.parse().is_ok_and(|ip: IpAddr| ip.is_loopback())
     }
 }
 

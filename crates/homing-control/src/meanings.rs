@@ -32,7 +32,7 @@ impl AgentHandle {
                 format!("the name {name} has passed to another agent, which gets nothing");
             let short = stranger.fmt_short();
             ApiError::new(Code::NameTaken, message)
-                .why(format!("{short} has other tags or another fleet than the one that was named"))
+                .why(format!("{short} is in another role or fleet than the one that was named"))
                 .hint(format!("name another keeper, or this one by its node ID: {stranger}"))
         })
     }

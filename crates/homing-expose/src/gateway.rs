@@ -20,6 +20,7 @@ use homing_gateway::{
     Call, Gateway, Holder, Host, Mesh, MeshStream, Peer, Replica, Target, seldom,
 };
 use homing_home::config::GatewayConfig;
+use homing_home::home::Home;
 use homing_os::{boxed, task};
 use homing_streams::dialer::Dialer;
 use homing_streams::replicas::Lease;
@@ -47,6 +48,7 @@ impl GatewayRole {
     #[boxed]
     pub async fn start(
         wanted: &GatewayConfig,
+        home: &Home,
         dialer: &Dialer,
         gateway: Gateway,
     ) -> io::Result<Option<Self>> {
@@ -55,7 +57,7 @@ impl GatewayRole {
         }
         let bound = match wanted.listen {
             Some(addr) => bind(addr).await,
-            None => bind_default(GatewayConfig::LISTEN, dialer.agent.node_id).await,
+            None => bind_default(GatewayConfig::LISTEN, home, dialer.agent.node_id).await,
         };
         let (listen, listener) = match bound {
             Err(error) if !wanted.mesh_only => {
@@ -81,16 +83,41 @@ impl GatewayRole {
     }
 }
 
-/// Binds the `usual` address, or else a port that follows from the identity, so that URLs outlast a
-/// restart. Any free port is the last resort.
-async fn bind_default(usual: SocketAddr, me: NodeId) -> io::Result<(SocketAddr, TcpListener)> {
-    let spare = SPARE_PORT_FIRST + u16::from_be_bytes([me.0[0], me.0[1]]) % SPARE_PORTS;
-    for addr in [usual, (Ipv4Addr::LOCALHOST, spare).into()] {
-        if let Ok(bound) = bind(addr).await {
-            return Ok(bound);
+/// Binds the `usual` address, or else a port that follows from the identity. Any free port is the
+/// last resort.
+///
+/// Users save URLs with the port, and a user's gateways all admit the same programs. If two agents
+/// swapped ports after a reboot, a URL for one fleet's `worker` would silently lead to another's. So
+/// an agent that began on its own port stays there, even while the usual one is free.
+async fn bind_default(
+    usual: SocketAddr,
+    home: &Home,
+    me: NodeId,
+) -> io::Result<(SocketAddr, TcpListener)> {
+    let own = SPARE_PORT_FIRST + u16::from_be_bytes([me.0[0], me.0[1]]) % SPARE_PORTS;
+    let first_port = std::fs::read_to_string(home.gateway_port()).ok();
+    let may_take_usual = match &first_port {
+        Some(port) => port.trim() == usual.port().to_string(),
+        None => !home.is_beside_default(),
+    };
+
+    let mut bound = Err(io::ErrorKind::AddrInUse.into());
+    let fallbacks = [own, 0].map(|port| SocketAddr::from((Ipv4Addr::LOCALHOST, port)));
+    for addr in may_take_usual.then_some(usual).into_iter().chain(fallbacks) {
+        bound = bind(addr).await;
+        if bound.is_ok() {
+            break;
         }
     }
-    bind((Ipv4Addr::LOCALHOST, 0).into()).await
+
+    let (addr, listener) = bound?;
+    if first_port.is_none()
+        && let Err(error) =
+            homing_os::disk::save(&home.gateway_port(), addr.port().to_string().as_bytes())
+    {
+        tracing::warn!(%error, "cannot save the gateway's port");
+    }
+    Ok((addr, listener))
 }
 
 async fn bind(addr: SocketAddr) -> io::Result<(SocketAddr, TcpListener)> {
@@ -346,10 +373,15 @@ mod tests {
 
     #[tokio::test]
     async fn a_second_agent_has_the_same_port_at_every_start() {
-        let (taken, _first) = bind((Ipv4Addr::LOCALHOST, 0).into()).await.unwrap();
-        let me = NodeId([7; 32]);
-        let (own, _second) = bind_default(taken, me).await.unwrap();
+        let dir = tempfile::tempdir().unwrap();
+        let (home, me) = (Home::at(dir.path()), NodeId([7; 32]));
+        let (usual, first) = bind((Ipv4Addr::LOCALHOST, 0).into()).await.unwrap();
+        let (own, second) = bind_default(usual, &home, me).await.unwrap();
         assert_eq!(own.port(), 21_799, "users have saved URLs with it");
-        assert_ne!(bind_default(taken, me).await.unwrap().0, own);
+        assert_ne!(bind_default(usual, &home, me).await.unwrap().0, own);
+
+        // After a reboot, it starts before the agent whose URLs have the usual port.
+        drop((first, second));
+        assert_eq!(bind_default(usual, &home, me).await.unwrap().0, own);
     }
 }

@@ -6,7 +6,7 @@ use futures_util::future::BoxFuture;
 use homing_api::ApiError;
 use homing_api::streams::Reads;
 use homing_control::problem;
-use homing_gateway::{Choice, Gateway, MeshStream, PeerTunnel, Settings, Target};
+use homing_gateway::{Choice, ForwardOwners, Gateway, MeshStream, PeerTunnel, Settings, Target};
 use homing_home::config::GatewayConfig;
 use homing_streams::call_limit::CallLimit;
 use homing_streams::dialer::Dialer;
@@ -33,6 +33,8 @@ struct LocalTunnel {
     tunnel: Option<PeerTunnel>,
     /// Whether the client has said that it sends HTTP, whatever the host takes it for.
     is_http: bool,
+    /// Set for a forward that serves only its owner.
+    owners: Option<ForwardOwners>,
 }
 
 impl Tunnels {
@@ -48,9 +50,20 @@ impl Tunnels {
         self.gateway.clone()
     }
 
-    /// Returns the server for the connections of any program.
-    pub fn for_forward(&self, peer: &str, service: &Service) -> Box<dyn RequestServer> {
-        Box::new(self.tunnel(peer, service, Choice::PerConnection))
+    /// Returns the server for the connections of any program. Unless it `is_shared`, it refuses
+    /// other users and other web pages, as the gateway does.
+    pub fn for_forward(
+        &self,
+        peer: &str,
+        service: &Service,
+        is_shared: bool,
+    ) -> Box<dyn RequestServer> {
+        let mut forward = self.tunnel(peer, service, Choice::PerConnection);
+        if !is_shared {
+            forward.tunnel = forward.tunnel.map(PeerTunnel::refusing_pages);
+            forward.owners = Some(ForwardOwners::default());
+        }
+        Box::new(forward)
     }
 
     /// Returns the server for a connection of an HTTP client.
@@ -66,6 +79,7 @@ impl Tunnels {
             service: service.clone(),
             tunnel: target.map(|target| PeerTunnel::new(self.gateway(), target, choice)),
             is_http: false,
+            owners: None,
         }
     }
 }
@@ -114,6 +128,13 @@ impl LocalTunnel {
 }
 
 impl RequestServer for LocalTunnel {
+    fn admit<'a>(&'a self, local: &'a Local) -> BoxFuture<'a, Result<(), ApiError>> {
+        match (&self.owners, local) {
+            (Some(owners), Local::Tcp(connection)) => Box::pin(owners.check(connection)),
+            _ => Box::pin(std::future::ready(Ok(()))),
+        }
+    }
+
     fn takes(&self, reads: Reads, first: &[u8]) -> Option<bool> {
         self.tunnel.as_ref().map_or(Some(false), |tunnel| tunnel.takes(reads, first))
     }

@@ -15,6 +15,7 @@ use homing_types::{Name, NodeId, PublicKey};
 
 use crate::access::Transition;
 use crate::admin::Admin;
+use crate::clock;
 use crate::desk::client::Silence;
 use crate::hearing::key_refused;
 use crate::history::is_own;
@@ -23,7 +24,6 @@ use crate::losses::is_dismissed;
 use crate::policy_conflict::holder;
 use crate::policy_tests::Subject;
 use crate::renaming::Renaming;
-use crate::{clock, free_names};
 
 /// How long a running member may take to use a confirmation.
 const ADOPTION_TIMEOUT: Duration = Duration::from_secs(10);
@@ -57,9 +57,17 @@ impl Admin<'_> {
         let id = member.node_id;
         let entry = entries.iter().find(|entry| entry.membership.node_id() == id);
         let entry = entry.ok_or_else(|| self.members_unknown(&ledger))?;
-        let has_name = |other: &&RosterEntry| name.is_some() && name_of(&ledger, other) == name;
+
+        // The members are listed by the names that they hold, which leaves out a claim that has failed.
+        let is_holder =
+            |id| members.iter().any(|it| it.node_id == id && it.membership.name.is_some());
+        let is_in_the_way = |other: &&RosterEntry| {
+            name.is_some()
+                && name_of(&ledger, other) == name
+                && is_holder(other.membership.node_id())
+        };
         if let Some(other) =
-            entries.iter().filter(has_name).find(|it| it.membership != entry.membership)
+            entries.iter().filter(is_in_the_way).find(|it| it.membership != entry.membership)
         {
             return Err(name_in_use(&ledger, other));
         }
@@ -68,8 +76,9 @@ impl Admin<'_> {
             && ledger.expiry(&entry.membership) <= clock::wall();
         let basis = entry.pending.as_ref().filter(|_| has_ended).unwrap_or(basis(&ledger, entry));
         let present = basis.invitation().map(|invitation| &invitation.tags);
-        let is_same = (name.is_none() || name == name_of(&ledger, entry))
-            && tags.iter().all(|it| Some(it) == present);
+        let held = name_of(&ledger, entry)
+            .filter(|claimed| is_holder(id) || entry.membership.name.as_ref() != Some(claimed));
+        let is_same = (name.is_none() || name == held) && tags.iter().all(|it| Some(it) == present);
         let is_enforced = ledger.check_terms(id, entry.membership.notice()).is_err();
         let claimed = name_of(&ledger, entry);
         let mut plan = Plan::on(&(id, &claimed, present));
@@ -80,7 +89,7 @@ impl Admin<'_> {
             return Ok(self.applied(plan, self.publish(&ledger).await?));
         }
 
-        // A name belongs to the tags of its first claimant, which may be a host that was replaced.
+        // A name belongs to the role of its first claimant, which may be a host that was replaced.
         let would_take_name = |other: &&RosterEntry| {
             !other.presence.online
                 && other.membership.since < entry.membership.since
@@ -110,7 +119,7 @@ impl Admin<'_> {
         let change = Reassignment {
             member,
             basis,
-            name: name.as_ref().filter(|_| name != claimed),
+            name: name.as_ref().filter(|_| name != held),
             tags: tags.as_deref().filter(|_| tags.as_ref() != present),
         };
         self.plan_assignment(&mut plan, &ledger, &members, &change).await;
@@ -158,8 +167,6 @@ impl Admin<'_> {
         let label = &subject.label;
         if let Some(name) = change.name {
             plan.change(format!("rename {label} to {name}"));
-            let old = change.member.membership.name.as_ref();
-            plan.warnings.extend(old.and_then(|old| free_names::after_rename(ledger, old)));
         }
         if let Some(tags) = change.tags {
             let (new, old) = (describe_tags(tags), describe_tags(subject.party().tags));

@@ -169,9 +169,6 @@ impl Admin<'_> {
         plan.gains
             .push(format!("whoever has the token: joining fleet {} with {tags}", ledger.name()));
         self.add_lost_names(&mut plan, ledger, &invitation).await?;
-        if invitation.names.is_none() {
-            plan.notes.extend(self.free_names(ledger).await);
-        }
 
         // A label names one invitation, so a script that is edited leaves no other open.
         let mut closures = Vec::new();

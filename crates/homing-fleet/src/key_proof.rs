@@ -1,55 +1,44 @@
-//! The proof that an agent holds a key that can sign a fleet's policy (`spec/24-reports.md`).
+//! Makes and checks the [`KeyProof`] with which an administrator reads members' reports and logs.
 
 use std::time::Duration;
 
 use data_encoding::BASE64URL_NOPAD;
-use homing_types::fleet::Ledger;
-use homing_types::{IdentityKey, NodeId, PublicKey, Wall, cbor, sign1};
-use minicbor::{Decode, Encode};
+use homing_core::Command;
+use homing_core::io::FleetCommand;
+use homing_types::fleet::{KeyProof, Ledger};
+use homing_types::{IdentityKey, NodeId, Wall};
 
 use crate::keyring::Keyring;
 
-const AAD: &[u8] = b"homing call summary reader v1";
-const PROOF_BYTES_MAX: usize = 256;
 /// How far the proof's time may be from the verifier's, either way.
 const AGE_MAX: Duration = Duration::from_secs(3_600);
 
-#[derive(Encode, Decode)]
-#[cbor(map)]
-struct Claim {
-    #[n(1)]
-    fleet: PublicKey,
-    #[n(2)]
-    key: PublicKey,
-    #[n(3)]
-    holder: NodeId,
-    #[n(4)]
-    signed: Wall,
-}
-
 impl Keyring {
-    /// Proves that `holder` has such a key, if this keyring does.
+    /// Proves that `holder` has a key that can sign the policy, if this keyring does.
     pub fn prove_key(&self, now: Wall, ledger: &Ledger, holder: NodeId) -> Option<String> {
         let key = self.key(ledger.name()).ok()?;
         ledger.may_administer(key.public()).then(|| sign(now, ledger, &key, holder))
     }
+
+    /// Makes the command with which `holder` is told of the members without being one, if this
+    /// keyring has any key of the fleet.
+    pub fn show_key(&self, now: Wall, ledger: &Ledger, holder: NodeId) -> Option<Command> {
+        let key = self.key(ledger.name()).ok()?;
+        let proof = KeyProof::sign(now, ledger.id(), &key, holder);
+        Some(Command::Fleet(FleetCommand::ShowKey(ledger.id(), proof)))
+    }
 }
 
 fn sign(now: Wall, ledger: &Ledger, key: &IdentityKey, holder: NodeId) -> String {
-    let claim = Claim { fleet: ledger.id().0, key: key.public(), holder, signed: now };
-    BASE64URL_NOPAD.encode(&sign1::sign_with_aad(key, AAD, &cbor::encode(&claim)))
+    BASE64URL_NOPAD.encode(&KeyProof::sign(now, ledger.id(), key, holder))
 }
 
 /// Returns whether the proof is valid for this fleet and for the peer that has presented it.
 pub fn verify(now: Wall, ledger: &Ledger, peer: NodeId, proof: &str) -> bool {
     let Ok(bytes) = BASE64URL_NOPAD.decode(proof.as_bytes()) else { return false };
-    let Ok((payload, signature)) = sign1::parse(&bytes, PROOF_BYTES_MAX) else { return false };
-    let Ok(claim) = cbor::decode::<Claim>(payload, PROOF_BYTES_MAX) else { return false };
-    claim.fleet == ledger.id().0
-        && claim.holder == peer
-        && now.since(claim.signed).max(claim.signed.since(now)) <= AGE_MAX
-        && ledger.may_administer(claim.key)
-        && sign1::verify_with_aad(&claim.key, AAD, payload, &signature)
+    let Ok(proof) = KeyProof::verify(&bytes, ledger.id(), peer) else { return false };
+    now.since(proof.signed).max(proof.signed.since(now)) <= AGE_MAX
+        && ledger.may_administer(proof.key)
 }
 
 #[cfg(test)]

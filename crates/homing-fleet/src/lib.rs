@@ -29,7 +29,6 @@ mod ending;
 mod fast_clock;
 pub mod fleet_pass;
 mod folded;
-mod free_names;
 mod hearing;
 mod history;
 mod imports;

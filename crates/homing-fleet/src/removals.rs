@@ -100,7 +100,6 @@ impl Admin<'_> {
         if !keep_invitation {
             self.close_invitations(&mut ending, &roster, &new).await?;
         }
-        self.warn_of_freed_names(&mut ending, &roster, None).await;
         Ok(ending)
     }
 
@@ -212,7 +211,6 @@ impl Admin<'_> {
             ending.bodies.push(Body::Revocation { invitation: key });
         }
         ending.end_roles(&roster, Some(key));
-        self.warn_of_freed_names(&mut ending, &roster, Some(key)).await;
         if !roster.complete {
             ending.needs_review = true;
             ending.warn_of_unknown_counters(key);
@@ -276,14 +274,14 @@ impl Admin<'_> {
     }
 }
 
-/// Returns whether a member has stopped, and another with its tags has taken over its name.
+/// Returns whether a member has stopped, and another in its role has taken over its name.
 fn is_replaced(member: &FleetMember, entries: &[RosterEntry], removed: &[NodeId]) -> bool {
     let mut memberships = entries.iter().map(|entry| &entry.membership);
     let Some(own) = memberships.find(|it| it.node_id() == member.node_id) else { return false };
     let is_successor = |RosterEntry { membership, holds_name, .. }: &RosterEntry| {
         *holds_name
             && membership.name == own.name
-            && membership.has_tags(&own.tags)
+            && own.role().is_replaceable_by(membership.role())
             && !removed.contains(&membership.node_id())
     };
     !member.online && own.name.is_some() && entries.iter().any(is_successor)

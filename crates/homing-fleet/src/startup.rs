@@ -528,6 +528,10 @@ async fn publish_keyring(
         let theirs = view::fetch(agent, ledger.id()).await?.map(|fleet| fleet.ledger);
         let part = publishing::harmless_part(&ledger, theirs.as_ref());
         keyring.set_held_back(ledger.name(), part != ledger)?;
+        let me = agent.query(homing_core::Agent::node_id).await?;
+        if let Some(show) = keyring.show_key(agent.now().wall, &ledger, me) {
+            agent.command(ledger.name().as_str(), show).await?;
+        }
         let publish = FleetCommand::Publish(part.notices().cloned().collect());
         agent.command(ledger.name().as_str(), Command::Fleet(publish)).await?;
         let path = keyring.file(ledger.name(), FIRST_TOKEN);

@@ -19,10 +19,11 @@
 use std::net::SocketAddr;
 
 use homing_api::{ApiError, Code};
-use hyper::HeaderMap;
 use hyper::header::{HOST, HeaderName, HeaderValue, ORIGIN, REFERER, TRANSFER_ENCODING};
 use hyper::http::uri::Authority;
+use hyper::{HeaderMap, Method};
 
+const SEC_FETCH_DEST: HeaderName = HeaderName::from_static("sec-fetch-dest");
 const SEC_FETCH_SITE: HeaderName = HeaderName::from_static("sec-fetch-site");
 
 /// The host names and port under which local programs reach the gateway.
@@ -126,6 +127,38 @@ pub(crate) fn proxied_to_peer(headers: &HeaderMap, host: &str, port: u16) -> Res
     match text(headers, REFERER)?.filter(|page| !is_of(&origin(page), host, port)) {
         Some(referer) => Err(page(format!("its Referer is {referer}"))),
         None => Ok(()),
+    }
+}
+
+/// Checks a request to a forward, which is how a browser opens a peer's web app. So the app's own
+/// pages pass, and so does a link to it, but no other page can make a request.
+pub(crate) fn forwarded(method: &Method, headers: &HeaderMap) -> Result<(), ApiError> {
+    let foreign = |why: String| {
+        ApiError::new(Code::PermissionDenied, "the forward refused a request from another web page")
+            .why(why.chars().take(200).collect::<String>())
+            .hint(
+                "to let every program and page on this machine use it, add --shared to the forward",
+            )
+    };
+
+    let host = text(headers, HOST)?.unwrap_or_default();
+    let is_own = |origin: &str| {
+        origin.split_once("://").is_some_and(|(_, authority)| authority.eq_ignore_ascii_case(host))
+    };
+    let site = text(headers, SEC_FETCH_SITE)?;
+    if site == Some("same-origin") {
+        return Ok(());
+    }
+    if let Some(origin) = text(headers, ORIGIN)?.filter(|origin| !is_own(origin)) {
+        return Err(foreign(format!("its origin is {origin}")));
+    }
+
+    let is_link = method == Method::GET && text(headers, SEC_FETCH_DEST)? == Some("document");
+    match site {
+        Some(site) if site != "none" && !is_link => {
+            Err(foreign(format!("Sec-Fetch-Site is {site}")))
+        }
+        _ => Ok(()),
     }
 }
 
@@ -233,6 +266,24 @@ mod tests {
         ] {
             assert_eq!(check(&[page]), Err(Code::PermissionDenied), "{page:?}");
         }
+    }
+
+    #[test]
+    fn a_forward_serves_its_own_pages_and_links_to_them() {
+        let passes = |method, list: &[_]| {
+            let all = [&[("host", "127.0.0.1:9000")], list].concat();
+            forwarded(&method, &headers(&all)).is_ok()
+        };
+        let (elsewhere, document) =
+            (("sec-fetch-site", "cross-site"), ("sec-fetch-dest", "document"));
+        assert!(passes(Method::POST, &[]));
+        assert!(passes(Method::POST, &[("origin", "http://127.0.0.1:9000")]));
+        assert!(passes(Method::POST, &[("origin", "null"), ("sec-fetch-site", "same-origin")]));
+        assert!(passes(Method::GET, &[elsewhere, document]));
+
+        assert!(!passes(Method::GET, &[("origin", "http://localhost:3000")]));
+        assert!(!passes(Method::GET, &[("sec-fetch-site", "same-site")]));
+        assert!(!passes(Method::POST, &[elsewhere, document]));
     }
 
     #[test]

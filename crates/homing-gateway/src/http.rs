@@ -94,6 +94,10 @@ async fn tunnelled(
     if request.method() == Method::CONNECT {
         return Err(ApiError::new(Code::Usage, "CONNECT must be the first request in a tunnel"));
     }
+    if gateway.refuses_pages {
+        guard::forwarded(request.method(), request.headers())?;
+    }
+
     let version = request.version();
     let wanted = hop::of_request(request.headers_mut(), |_| false);
     let near = wanted.map(|_| hyper::upgrade::on(&mut *request));

@@ -58,6 +58,7 @@ pub use homing_retry::Call;
 pub use http::MESH_ONLY_USER;
 pub use local::{LocalResponse, LocalServer, TOOLS_PATH};
 pub use mesh::{Holder, Host, Mesh, MeshStream, Replica};
+pub use owner::{ForwardOwners, check_sender};
 pub use seldom::seldom;
 pub use serve::{Gateway, Settings, listen, serve};
 pub use splice::splice;

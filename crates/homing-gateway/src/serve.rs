@@ -63,6 +63,8 @@ pub struct Gateway {
     pub(crate) permit: Option<Arc<OwnedSemaphorePermit>>,
     /// The service that gets all requests of the connection, if that is a tunnel.
     pub(crate) tunnel: Option<Target>,
+    /// Whether that tunnel is a forward which other web pages may not use.
+    pub(crate) refuses_pages: bool,
     /// The services to which a tunnel has carried MCP or A2A.
     pub(crate) agent_services: Arc<Mutex<HashSet<Target>>>,
     /// The server at [`crate::TOOLS_PATH`].
@@ -81,6 +83,7 @@ impl Gateway {
             settings,
             permit: None,
             tunnel: None,
+            refuses_pages: false,
             agent_services: Arc::default(),
             tools: None,
         }

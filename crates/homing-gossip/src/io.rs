@@ -40,6 +40,30 @@ pub struct Stats {
     pub muted: u64,
 }
 
+impl std::ops::Add for Stats {
+    type Output = Self;
+
+    fn add(self, other: Self) -> Self {
+        Self {
+            accepted: self.accepted + other.accepted,
+            pushed: self.pushed + other.pushed,
+            resent: self.resent + other.resent,
+            duplicates: self.duplicates + other.duplicates,
+            stale: self.stale + other.stale,
+            forged: self.forged + other.forged,
+            untimely: self.untimely + other.untimely,
+            shed: self.shed + other.shed,
+            rounds: self.rounds + other.rounds,
+            timed_rounds: self.timed_rounds + other.timed_rounds,
+            differences: self.differences + other.differences,
+            grafts: self.grafts + other.grafts,
+            prunes: self.prunes + other.prunes,
+            behind: self.behind + other.behind,
+            muted: self.muted + other.muted,
+        }
+    }
+}
+
 /// An input to the gossip state machine.
 #[derive(Clone, Debug, PartialEq)]
 pub enum GossipInput<V: Value> {

@@ -184,7 +184,7 @@ impl<V: Value> Gossip<V> {
     }
 
     /// Returns the connected peers and whether records are pushed to each.
-    pub fn peers(&self) -> impl Iterator<Item = (&NodeId, bool)> {
+    pub fn peers(&self) -> impl Iterator<Item = (&NodeId, bool)> + Clone {
         self.peers.iter().map(|(id, p)| (id, p.eager))
     }
 

@@ -177,9 +177,10 @@ items! {
         "it keeps trying; it needs a relay, a running signer and a current token in \
          HOMING_OIDC_TOKEN_FILE";
     "fleet_name_taken" Warning after 0, None,
-        "another fleet member holds this agent's name",
-        "it returns when that member stops, or, if their tags differ, when its membership ends; \
-         to rename this agent: " HOMING " restart --hostname NAME";
+        "this agent's name belongs to another fleet member",
+        "a standby with that member's invitation or tags gets it when that member stops; otherwise \
+         rename this agent: " HOMING " restart --hostname NAME; or have the administrator hand the \
+         name over: homing fleet rename NODE_ID NAME";
     "hostname_unused" Info after 0, None,
         "this agent has another name in its fleet",
         "to change that, on the machine with the fleet key: homing fleet rename AGENT NAME";

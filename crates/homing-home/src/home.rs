@@ -91,6 +91,20 @@ impl Home {
         Ok(Self { dir, identity, socket: set("HOMING_SOCKET") })
     }
 
+    /// Returns whether this is not the user's default home, and that one has an agent too.
+    #[must_use]
+    pub fn is_beside_default(&self) -> bool {
+        let identity = |dir: &Path| dir.join("identity.json").canonicalize().ok();
+        let default = std::env::home_dir().and_then(|dir| identity(&dir.join(".homing")));
+        default.is_some() && default != identity(&self.dir)
+    }
+
+    /// Returns the path of the file with the port that the gateway had at its first start.
+    #[must_use]
+    pub fn gateway_port(&self) -> PathBuf {
+        self.dir.join("gateway.port")
+    }
+
     /// Returns whether the directory is deleted when its daemon stops.
     #[must_use]
     pub fn is_temporary(&self) -> bool {

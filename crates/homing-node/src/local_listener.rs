@@ -51,6 +51,14 @@ impl LocalListener {
     }
 }
 
+/// Returns whether a forward that is bound at `place` leaves the choice of its callers to the network.
+/// Nobody can tell which user is behind a connection from another machine.
+#[must_use]
+pub fn is_public(place: &str) -> bool {
+    let address = place.trim_start_matches("udp:").parse::<std::net::SocketAddr>();
+    address.is_ok_and(|it| !it.ip().to_canonical().is_loopback())
+}
+
 fn bind_private(path: &Path) -> io::Result<OwnedFd> {
     let is_socket = path.symlink_metadata().is_ok_and(|found| found.file_type().is_socket());
     if is_socket && unix_socket::is_bound(path) == Some(false) {

@@ -123,7 +123,7 @@ impl Resources {
             Some(socket) => {
                 let entry = Assistants::new(homing_api::Client::new(socket));
                 let gateway = tunnels.gateway().with_tools(entry);
-                let started = GatewayRole::start(&config.gateway, &dialer, gateway).await;
+                let started = GatewayRole::start(&config.gateway, &home, &dialer, gateway).await;
                 started.map_err(|source| StartError::of_gateway(&config.gateway, source))?
             }
             None => None,

@@ -58,6 +58,23 @@ pub fn is_name(text: &str) -> bool {
         && text.chars().all(|c| c.is_ascii_alphanumeric() || "_.-".contains(c))
 }
 
+/// The variables that every command which serves peers gets. They describe the user, the home and the
+/// host, and launchers such as `npx` and `docker` need them.
+pub const BASE: [&str; 12] = [
+    "HOME",
+    "HOMING_HOME",
+    "HOMING_SOCKET",
+    "LANG",
+    "LC_ALL",
+    "LOGNAME",
+    "PATH",
+    "SHELL",
+    "TMPDIR",
+    "TZ",
+    "USER",
+    "XDG_RUNTIME_DIR",
+];
+
 /// Lists this process's variables, except those that are not UTF-8.
 pub fn of_process() -> impl Iterator<Item = (String, String)> {
     let all = std::env::vars_os();

@@ -370,6 +370,7 @@ impl Network {
             lifetime: Some(self.scenario.lifetime),
             ttl: None,
             keepers: Some(self.keepers().take(16).map(|keeper| self.id(keeper)).collect()),
+            adopts: None,
         };
         self.drive(OWNER, |process, now| {
             process.references.command(now, publish).expect("within every limit");

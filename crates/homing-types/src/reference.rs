@@ -159,6 +159,9 @@ pub struct Binding {
     /// `Some(true)` if the reference is permanently withdrawn.
     #[n(6)]
     pub withdrawn: Option<bool>,
+    /// `Some(true)` if it continues the reference of an earlier holder of the owner's fleet name.
+    #[n(7)]
+    pub adopted: Option<bool>,
 }
 
 impl Binding {
@@ -233,6 +236,14 @@ pub struct Reference {
 }
 
 impl Reference {
+    /// Returns whether this reference has adopted the work of `other`, which a member with the same
+    /// name and role owns. An adoption retires every reference that was begun before it.
+    #[must_use]
+    pub fn retires(&self, other: &Self) -> bool {
+        let (Some(ours), Some(theirs)) = (&self.binding, &other.binding) else { return false };
+        ours.adopted == Some(true) && ours.sequence > theirs.sequence
+    }
+
     /// Encodes the reference in its wire format.
     #[must_use]
     pub fn to_bytes(&self) -> Vec<u8> {
@@ -434,6 +445,7 @@ mod tests {
             sequence: Seq(1),
             issued: Wall(0),
             withdrawn: None,
+            adopted: None,
         };
         Reference { record: record.sign(&key).unwrap(), binding: Some(binding.sign(&identity())) }
     }

@@ -79,8 +79,10 @@ impl Client {
         peer: &str,
         service: &str,
         timeout: Duration,
+        is_shared: bool,
     ) -> Result<tokio::net::UnixStream, ApiError> {
-        self.upgrade_listener(&connect_path(peer, service, timeout)).await
+        let path = connect_path(peer, service, timeout);
+        self.upgrade_listener(&format!("{path}&shared={is_shared}")).await
     }
 
     /// Accepts an incoming stream.

@@ -31,7 +31,10 @@ pub(crate) fn ambiguous(
     };
     ApiError::new(Code::AmbiguousName, format!("{name} is claimed by several agents"))
         .why(claimants.into_iter().map(describe).collect::<Vec<_>>().join(", "))
-        .hint(format!("use a node ID, or choose one: {HOMING} name alias {name} NODE_ID"))
+        .hint(format!(
+            "use {name}.FLEET or a node ID, or choose one: {HOMING} name alias {name} NODE_ID; to \
+             forget in which fleet it was first used: {HOMING} name alias {name}"
+        ))
 }
 
 /// Adds that `name` means an earlier agent, while a trusted `namesake` claims it too. An

@@ -2,7 +2,7 @@
 
 use std::net::SocketAddr;
 
-use homing_types::fleet::{FleetId, Membership};
+use homing_types::fleet::{FleetId, MemberName, Membership};
 use homing_types::{Generation, InstanceId, Mono, Name, NodeId, Record, RelayRef, Service};
 
 use super::authorization::Call;
@@ -173,6 +173,10 @@ pub(crate) enum Change {
     LookUp(LookupKey),
     /// Tie a name to a peer.
     Pin(Name, NodeId),
+    /// A name without a fleet has led to this member for the first time.
+    ShortNameUsed(MemberName, NodeId),
+    /// The user has told this agent to forget what a name stands for.
+    AliasRemoved(Name),
 
     // Access.
     /// A statement was signed or received.

@@ -83,6 +83,13 @@ impl Context<'_, Directory> {
         if old.is_none() && peer.is_some() && aliases.len() >= ALIASES_MAX {
             return Err(Failure::Limit { what: "aliases", max: ALIASES_MAX });
         }
+
+        let forgets_fleet =
+            peer.is_none() && self.fleets.machine.fleet_of_short_name(&name).is_some();
+        if forgets_fleet {
+            self.emit(Change::AliasRemoved(name.clone()));
+        }
+
         if old != peer {
             let mut batch = vec![Write::Alias { name: name.clone(), peer }];
             batch.extend(peer.and_then(|peer| self.write_record_of(peer)));
@@ -94,7 +101,7 @@ impl Context<'_, Directory> {
                 self.output(Output::PermitsChanged { peer: Some(changed) });
             }
         }
-        Ok(Answer::Done { changed: old != peer })
+        Ok(Answer::Done { changed: old != peer || forgets_fleet })
     }
 
     /// Stores another identity's verified record if it is the latest.

@@ -3,7 +3,7 @@
 //! Without a relay, records hold IP addresses, and every member has them all. Anyone who finds one
 //! member's port can link to it and claim to be a registry, and a borrower is trusted pairwise. So
 //! such a member keeps the DHT and gossip to its fleets, and gives outsiders no fellow's record.
-//! A relay or a registry shows all records to everybody, so with one there is nothing to keep.
+//! With a relay or a registry, records hold no addresses, and whoever knows a name may look it up.
 
 use homing_types::NodeId;
 

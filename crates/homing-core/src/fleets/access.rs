@@ -1,5 +1,7 @@
 //! Read-only questions about fleets: who is a member, who holds a name, and who may use what.
 
+use std::collections::BTreeSet;
+
 use homing_types::fleet::limits::NEVER;
 use homing_types::fleet::{
     Action, FleetError, FleetId, Ledger, Membership, Notice, Party, Verdict,
@@ -296,6 +298,16 @@ impl Fleets {
         if let Some(name) = fleet.filter(|_| self.named(fleet).next().is_none()) {
             return Err(failure(name, FleetCause::Unknown));
         }
+
+        // A short name stays in the fleet where it was first used, if that has a holder for it.
+        if let (None, LookupKey::Name(name)) = (fleet, key)
+            && let Some(first) = self.fleet_of_short_name(name)
+            && let Some((_, Fleet { directory, .. })) = self.named(Some(first)).next()
+            && let Some(holder) = directory.holder(now.wall, name)
+        {
+            return Ok(Some(holder.membership.node_id()));
+        }
+
         let mut claimants = Vec::new();
         for (_, Fleet { directory, .. }) in self.named(fleet) {
             let Some(member) = directory.find(now.wall, key) else { continue };
@@ -315,7 +327,7 @@ impl Fleets {
         }
         match key {
             LookupKey::Name(name) if fleet.is_none() && !claimants.is_empty() => {
-                // A removal in one fleet must not send the name's callers to another.
+                // A removal or a rename in one fleet must not send the name's callers to another.
                 let former = self.former_holders(now, name).filter(|it| *it != claimants[0]);
                 let former: Vec<_> = former.collect();
                 claimants.extend(former);
@@ -328,13 +340,33 @@ impl Fleets {
         }
     }
 
-    /// Lists the last known holder of a name in each fleet in which nobody holds it now.
+    /// Lists the last known holder of a name in each fleet in which nobody holds it now. That
+    /// includes a fleet that this agent has left, if it has used the name there.
     pub(crate) fn former_holders(&self, now: Now, name: &Name) -> impl Iterator<Item = NodeId> {
         let key = LookupKey::Name(name.clone());
-        self.named(None).filter_map(move |(_, Fleet { directory, .. })| {
-            let member = directory.find(now.wall, &key)?;
-            (!directory.has_place(now.wall, member)).then(|| member.membership.node_id())
-        })
+        let mut former = BTreeSet::new();
+        for (_, Fleet { directory, .. }) in self.named(None) {
+            if directory.holder(now.wall, name).is_none() {
+                let ended = directory.find(now.wall, &key).map(|it| it.membership.node_id());
+                former.extend(directory.titles.get(name).map(|it| it.holder).or(ended));
+            }
+        }
+
+        if let Some(first_use) = self.short_names.get(name)
+            && former.is_empty()
+        {
+            former.insert(first_use.holder);
+        }
+        former.into_iter()
+    }
+
+    /// Lists the latest members that share a member's name and role, in any fleet of this agent.
+    #[must_use]
+    pub fn twins_of(&self, node: NodeId) -> Vec<NodeId> {
+        let twins = self.involved().flat_map(|(_, Fleet { directory, .. })| {
+            directory.member(node).map_or_default(|it| directory.latest_twins(&it.membership))
+        });
+        twins.map(|twin| twin.membership.node_id()).collect()
     }
 
     /// Lists the other members that stay. After a weekend, all of them are away.
@@ -446,7 +478,7 @@ impl Fleets {
                 ledger: ledger.clone(),
                 membership: own.cloned(),
                 validity,
-                name_holder: own.and_then(|own| fleet.directory.holder_for(now.wall, own)),
+                name_holder: own.and_then(|own| fleet.directory.owner_for(now.wall, own)),
                 name_obstacle: self
                     .renamed(now, fleet)
                     .map(|it| it.err().unwrap_or(NameObstacle::Unanswered)),

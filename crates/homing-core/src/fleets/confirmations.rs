@@ -71,9 +71,11 @@ impl Fleets {
                 self.renew(now, id);
                 continue;
             }
-            let hubs = self
-                .following_hubs(id)
-                .filter(|(other, peer)| *other != node && (peer.info.seed || peer.info.public));
+            let hubs = self.following_hubs(id).filter(|(other, peer)| {
+                *other != node
+                    && (peer.info.seed || peer.info.public)
+                    && self.is_insider(now, id, *other)
+            });
             let member = self.follows(node, id).then_some(node);
             for other in hubs.map(|(other, _)| other).chain(member).filter(|other| *other != from) {
                 outgoing.entry((other, id)).or_default().push(notice.clone());
@@ -221,7 +223,9 @@ impl Fleets {
                 known.extend(member.and_then(Member::confirmation).cloned());
             }
         }
-        self.send_confirmations(from, id, &known);
+        if self.is_insider(now, id, from) {
+            self.send_confirmations(from, id, &known);
+        }
     }
 
     /// Stores the memberships that an administrator has given a relay, and returns each to its

@@ -1,26 +1,27 @@
 //! One fleet's ledger and known members, and the rule that gives each name one holder.
 //!
-//! The invitation with the closest pattern reserves a name. Among the members that are left,
-//! it belongs to one set of tags: the set that it is named after (`db-1` for `db`), or else the
-//! set that claimed it first. The order of claims is observed locally or by a seed, because a token
-//! holder can put any past date in its membership. Among members with those tags, one that runs goes
-//! before one that drains, and that before one that has stopped. Among equals the last to join wins.
+//! The invitation with the closest pattern reserves a name. Among the members that are left, it
+//! belongs to the [role](Role) that claimed it first, and `titles` keeps it there when those members
+//! are gone. The order of claims is observed locally or by a seed, because a token holder can put any
+//! past date in its membership. Within the role, a member that runs goes before one that drains, and
+//! that before one that has stopped. Among equals the last to join wins.
 //!
 //! A member that is *away* has missed its renewal, and needs only to connect to be valid again. It
 //! has no access until then, but it keeps its name and tags like any member that has stopped.
 
+use std::cmp::Reverse;
 use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Bound;
 
 use homing_types::fleet::{
-    FleetError, Invitation, Ledger, Membership, NamePattern, Notice, Party, Verdict,
+    FleetError, Invitation, Ledger, Membership, NamePattern, Notice, Party, Role, Verdict,
 };
 use homing_types::{Generation, Mono, Name, NodeId, Service, Wall};
 use minicbor::bytes::ByteVec;
 
 use super::basis::{assigned_name, replacement};
-use super::limits::ENDED_KEPT;
-use super::wire::Addresses;
+use super::limits::{ENDED_KEPT, TWINS_LISTED_MAX};
+use super::wire::{Addresses, Title};
 use super::{Status, is_provisional};
 use crate::ids::is_id_prefix;
 use crate::io::{Availability, Presence};
@@ -30,7 +31,7 @@ use crate::message::LookupKey;
 #[derive(Clone, Debug)]
 pub(super) struct Member {
     pub membership: Membership,
-    /// The rank of its tags among the claims to its name; the lowest came first.
+    /// The rank of its role among the claims to its name; the lowest came first.
     pub seniority: i64,
     pub left: bool,
     /// Its signature for `left`, if that has arrived in this run.
@@ -83,6 +84,7 @@ impl Member {
 #[derive(Debug)]
 pub(super) struct Directory {
     pub ledger: Ledger,
+    pub titles: BTreeMap<Name, Title>,
     members: BTreeMap<NodeId, Member>,
     claims: BTreeSet<(Name, NodeId)>,
     tags: BTreeSet<(Name, NodeId)>,
@@ -90,7 +92,13 @@ pub(super) struct Directory {
 
 impl Directory {
     pub(super) fn new(ledger: Ledger) -> Self {
-        Self { ledger, members: BTreeMap::new(), claims: BTreeSet::new(), tags: BTreeSet::new() }
+        Self {
+            ledger,
+            titles: BTreeMap::new(),
+            members: BTreeMap::new(),
+            claims: BTreeSet::new(),
+            tags: BTreeSet::new(),
+        }
     }
 
     pub(super) fn len(&self) -> usize {
@@ -161,9 +169,13 @@ impl Directory {
     }
 
     /// Returns the limits that apply to a member, which may have changed in its absence.
-    fn invitation_of<'a>(&self, member: &'a Member) -> &'a Invitation {
+    pub(super) fn invitation_of<'a>(&self, member: &'a Member) -> &'a Invitation {
         replacement(&self.ledger, &member.membership, member.pending.as_ref())
             .unwrap_or(member.membership.invitation())
+    }
+
+    pub(super) fn role_of<'a>(&self, member: &'a Member) -> Role<'a> {
+        self.invitation_of(member).role()
     }
 
     /// Describes a member by the name and tags that it has, or takes when it returns.
@@ -266,6 +278,19 @@ impl Directory {
         claimants.filter(|other| are_twins(claim, &other.membership))
     }
 
+    /// Lists the twins that have joined last, and have neither left nor been removed.
+    pub(super) fn latest_twins(&self, claim: &Membership) -> Vec<&Member> {
+        let stands = |twin: &&Member| {
+            let membership = &twin.membership;
+            !twin.left
+                && self.ledger.check_standing(membership.node_id(), membership.notice()).is_ok()
+        };
+        let mut twins: Vec<_> = self.twins(claim).filter(stands).collect();
+        twins.sort_by_key(|twin| Reverse(twin.join_order()));
+        twins.truncate(TWINS_LISTED_MAX);
+        twins
+    }
+
     /// Returns whether another member has an equal claim to the name.
     pub(super) fn is_shared(&self, claim: &Membership) -> bool {
         self.twins(claim).next().is_some()
@@ -287,12 +312,22 @@ impl Directory {
         })
     }
 
-    /// Returns whether a member's name is also claimed with other tags.
+    /// Returns whether a member's name is also claimed by another role, or belongs to one.
     pub(super) fn has_rival(&self, id: NodeId) -> bool {
-        self.member(id).map(|member| &member.membership).is_some_and(|claim| {
-            let mut claimants = claim.name.iter().flat_map(|name| self.claimants(name));
-            claimants.any(|other| !other.membership.has_tags(&claim.tags))
-        })
+        let Some(claim) = self.member(id).map(|member| &member.membership) else { return false };
+        self.rivals(claim).next().is_some() || !self.is_entitled_to_claim(id)
+    }
+
+    /// Lists the members that claim the same name in another role.
+    pub(super) fn rivals(&self, claim: &Membership) -> impl Iterator<Item = &Member> {
+        let claimants = claim.name.iter().flat_map(|name| self.claimants(name));
+        claimants.filter(|other| !other.membership.role().is_replaceable_by(claim.role()))
+    }
+
+    /// Returns whether no title keeps a member from holding the name that it claims.
+    pub(super) fn is_entitled_to_claim(&self, id: NodeId) -> bool {
+        let Some(member) = self.member(id) else { return true };
+        self.claim_of(member).name.is_none_or(|name| self.is_entitled(name, member))
     }
 
     /// Lists the twins that would keep a member with this status from holding its name, going by
@@ -315,7 +350,7 @@ impl Directory {
         self.ledger.policy().is_some_and(|(_, policy)| policy.names_caller(name))
     }
 
-    /// Gives a new claim the rank of earlier claims with the same tags, or else the last rank.
+    /// Gives a new claim the rank of earlier claims of its role, or else the last rank.
     /// That is at least the time, so that the ranks of different carriers can be compared.
     pub(super) fn seniority(&self, now: Wall, claim: &Membership) -> i64 {
         let Some(name) = &claim.name else { return 0 };
@@ -326,12 +361,18 @@ impl Directory {
                 && self.can_return(now, other)
                 && !self.twins(&other.membership).any(|twin| self.has_place(now, twin))
         };
-        let same = self
-            .claimants(name)
-            .filter(|other| other.membership.has_tags(&claim.tags) || is_own(other));
-        let last = self.claimants(name).map(|other| other.seniority + 1).max();
-        let new = last.unwrap_or(0).max(now.0.try_into().unwrap_or(0));
-        same.map(|other| other.seniority).min().unwrap_or(new)
+        let is_same_role = |role: Role<'_>| role.is_replaceable_by(claim.role());
+        let title = self.titles.get(name);
+
+        let same =
+            self.claimants(name).filter(|it| is_same_role(it.membership.role()) || is_own(it));
+        let inherited = title.filter(|it| is_same_role(it.role())).map(|it| it.seniority);
+        if let Some(rank) = same.map(|other| other.seniority).chain(inherited).min() {
+            return rank;
+        }
+
+        let ranks = self.claimants(name).map(|it| it.seniority).chain(title.map(|it| it.seniority));
+        ranks.max().map_or(0, |last| last + 1).max(now.0.try_into().unwrap_or(0))
     }
 
     /// Ranks a claim from before the store `began`. Among such claims the order of arrival means
@@ -357,17 +398,9 @@ impl Directory {
         let mut eligible = self.contenders(now, name);
         let incumbent = incumbent(&eligible);
         eligible.retain(|member| !gives_way(member, incumbent));
-        let tags = &self
-            .invitation_of(eligible.iter().min_by_key(|member| {
-                let mut tags = self.invitation_of(member).tags.iter();
-                (!tags.any(|tag| is_named_after(name, tag)), arrival(member))
-            })?)
-            .tags;
-        let same = eligible.iter().copied().filter(|member| {
-            let theirs = &self.invitation_of(member).tags;
-            tags.iter().all(|tag| theirs.contains(tag))
-                && theirs.iter().all(|tag| tags.contains(tag))
-        });
+
+        let first = self.role_of(eligible.iter().min_by_key(|member| arrival(member))?);
+        let same = eligible.into_iter().filter(|it| first.is_replaceable_by(self.role_of(it)));
         same.max_by_key(|member| {
             // Without a report a member is presumed to run, which one that is away does not.
             let rank = if member.membership.until > now {
@@ -379,13 +412,14 @@ impl Directory {
         })
     }
 
-    /// Lists the claimants that have a place, and that no reservation excludes.
+    /// Lists the claimants that have a place, and that neither a reservation nor a title excludes.
     fn contenders(&self, now: Wall, name: &Name) -> Vec<&Member> {
         let mut all: Vec<_> = self
             .claimants(name)
             .filter(|member| {
                 let is_renamed = member.membership.name.as_ref() != Some(name);
                 self.has_place(now, member)
+                    && self.is_entitled(name, member)
                     && (is_renamed || self.ledger.check_name(now, &member.membership).is_ok())
             })
             .collect();
@@ -399,11 +433,9 @@ impl Directory {
 
     /// Returns whether a member has only its machine's name, and another member had that first.
     pub(super) fn needs_other_name(&self, now: Wall, member: &Member) -> bool {
-        member
-            .membership
-            .name
-            .as_ref()
-            .is_some_and(|name| gives_way(member, incumbent(&self.contenders(now, name))))
+        let Some(name) = &member.membership.name else { return false };
+        gives_way(member, incumbent(&self.contenders(now, name)))
+            || (member.membership.is_named_by_default() && !self.is_entitled(name, member))
     }
 
     /// Returns the current holder of the name in `claim`.
@@ -418,7 +450,8 @@ impl Directory {
         let shown = self.holder(now, name).or_else(|| {
             let listed = self
                 .claimants(name)
-                .filter(|it| !it.left && !self.has_place(now, it) && self.is_absent(now, it));
+                .filter(|it| !it.left && !self.has_place(now, it) && self.is_absent(now, it))
+                .filter(|it| self.is_entitled(name, it));
             listed.max_by_key(|it| (self.can_return(now, it), it.membership.since))
         });
         shown.is_some_and(|shown| shown.join_order() == member.join_order())
@@ -528,11 +561,6 @@ fn gives_way(member: &Member, incumbent: Option<Arrival>) -> bool {
 /// Returns whether two claimants of a name differ only in when they joined and whether they run.
 fn are_twins(a: &Membership, b: &Membership) -> bool {
     a.node_id() != b.node_id()
-        && a.has_tags(&b.tags)
+        && a.role().is_replaceable_by(b.role())
         && a.invitation().names == b.invitation().names
-}
-
-fn is_named_after(name: &Name, tag: &Name) -> bool {
-    let rest = name.as_str().strip_prefix(tag.as_str());
-    rest.is_some_and(|rest| rest.is_empty() || rest.starts_with('-'))
 }

@@ -161,6 +161,12 @@ pub const STAND_IN_IDLE: Backoff = Backoff::from_secs(90, 1_800);
 pub const ROSTER_PAGE_MAX: usize = 12;
 /// The standbys of a name that a stand-in lists beside its holder.
 pub const TWINS_LISTED_MAX: usize = 3;
+/// Names without a claimant whose role is remembered. Those in the policy are forgotten last.
+pub const TITLES_UNCLAIMED_MAX: usize = 4_096;
+/// Titles in one message.
+pub const TITLES_PAGE_MAX: usize = 64;
+/// Short names whose fleet is remembered; the oldest gives way.
+pub const SHORT_NAMES_MAX: usize = 4_096;
 /// The links of a relay from which its members spread their return.
 pub const CROWD_MIN: u32 = 40;
 /// What each of them adds to that spread. One return costs the relay about this much processor time.
@@ -185,7 +191,8 @@ pub const WITHHELD_MAX: usize = 64;
 const _: () =
     assert!(PAGE_MEMBERS_MAX * (MEMBERSHIP_BYTES_MAX + RECORD_BYTES_MAX + 540) < MESSAGE_BYTES_MAX);
 const _: () = assert!(
-    2 * FLEETS_MAX * MEMBERSHIP_BYTES_MAX + (CARRIED_MAX + FLEETS_MAX) * 128 < MESSAGE_BYTES_MAX
+    2 * FLEETS_MAX * MEMBERSHIP_BYTES_MAX + (CARRIED_MAX + 3 * FLEETS_MAX) * 128
+        < MESSAGE_BYTES_MAX
 );
 const _: () = assert!(
     PAGE_MEMBERS_MAX * (MEMBERSHIP_BYTES_MAX + INVITATION_BYTES_MAX + 540) < MESSAGE_BYTES_MAX

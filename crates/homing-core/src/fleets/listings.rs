@@ -121,26 +121,47 @@ impl Fleets {
         // This agent may have signed its membership again since the seed saw it.
         let is_own = listing.member == self.me;
         let directory = &mut self.fleet_mut(id).directory;
-        let claimants = membership.name.iter().flat_map(|name| directory.claimants(name));
-        let rival = claimants
-            .filter(|other| !other.membership.has_tags(&membership.tags))
-            .map(|other| other.seniority)
-            .min();
         let member = directory.member_mut(listing.member)?;
         member.used = now.mono;
-        if is_holder
-            && (member.membership == membership
-                || (is_own && member.membership.name == membership.name))
-            && let Some(rival) = rival.filter(|rival| *rival <= member.seniority)
-        {
-            member.seniority = rival - 1;
-            self.write_member(id, listing.member);
+        let is_current = member.membership == membership
+            || (is_own && member.membership.name == membership.name);
+        if is_holder && is_current {
+            self.accept_holder(now, &membership, is_from_seed);
         }
+
         self.accept_status(now, from, id, listing);
-        if is_holder && is_from_seed {
-            self.give_way_to(now, id, listing);
+        let holder = self.fleets[&id]
+            .directory
+            .member(self.me)
+            .and_then(|own| self.fleets[&id].directory.holder_for(now.wall, &own.membership));
+        if is_holder && is_from_seed && holder == Some(listing.member) {
+            self.give_way(now, id);
         }
         Some(membership)
+    }
+
+    /// Ranks a member before all other roles that claim its name, on a seed's or a stand-in's word.
+    fn accept_holder(&mut self, now: Now, claim: &Membership, is_from_seed: bool) {
+        let (id, node) = (claim.fleet(), claim.node_id());
+        let directory = &mut self.fleet_mut(id).directory;
+        let Some(name) = &claim.name else { return };
+
+        let mut rank = directory.rivals(claim).map(|rival| rival.seniority).min();
+        if !directory.is_entitled_to_claim(node) {
+            // A stand-in may never have seen the member that has left the name vacant.
+            if !is_from_seed && directory.vacant_title(now.wall, name).is_some() {
+                return;
+            }
+            rank = rank.into_iter().chain(directory.titles.get(name).map(|it| it.seniority)).min();
+        }
+
+        if let Some(member) = directory.member_mut(node)
+            && let Some(rank) = rank.filter(|rank| *rank <= member.seniority)
+        {
+            member.seniority = rank - 1;
+            self.write_member(id, node);
+            self.update_title(now, claim);
+        }
     }
 }
 

@@ -66,14 +66,15 @@ impl Fleets {
     }
 
     /// Describes an identity in each fleet that knows it, even if its membership has ended.
-    pub(crate) fn meanings_of(&self, fleet: Option<&Name>, node: NodeId) -> Vec<Meaning> {
+    #[must_use]
+    pub fn meanings_of(&self, fleet: Option<&Name>, node: NodeId) -> Vec<Meaning> {
         self.named(fleet).filter_map(|(_, it)| describe(&it.directory, node)).collect()
     }
 }
 
 fn describe(directory: &Directory, node: NodeId) -> Option<Meaning> {
-    let tags = directory.claim_of(directory.member(node)?).tags;
-    Some(Meaning::of_member(directory.ledger.id(), node, tags))
+    let role = directory.role_of(directory.member(node)?);
+    Some(Meaning::of_member(directory.ledger.id(), node, role))
 }
 
 fn tagged<'a>(

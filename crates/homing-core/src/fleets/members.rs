@@ -202,6 +202,12 @@ impl Fleets {
             self.evict(now, id);
         }
         self.discard_gone_twins(now, &membership);
+
+        // The member may have got its name by a failover, and be about to change its role.
+        if let Some(old) = self.fleets[&id].directory.member(node).map(|it| it.membership.clone()) {
+            self.update_title(now, &old);
+        }
+
         // The watchers of tags that the member gives up must hear of it too.
         self.queue_change(id, node);
         let reported = self.first_report(&membership);
@@ -249,7 +255,9 @@ impl Fleets {
         let is_valid = directory.valid(now.wall, node).is_some();
         let is_contested = previous_holder.is_some_and(|holder| holder != node);
         let has_new_holder = directory.holder_for(now.wall, &membership) != previous_holder;
+        let is_refused_name = !directory.is_entitled_to_claim(node);
         self.write_member(id, node);
+        self.update_title(now, &membership);
         self.note_replica(id, node);
         if self.peers.contains_key(&node) {
             self.report(node);
@@ -287,7 +295,9 @@ impl Fleets {
         }
         let is_new_claim = !is_renewal || former_name.is_some();
         // Messages and calls may be waiting for a holder that was away.
-        let is_news = has_new_holder || (is_contested && is_new_claim) || (was_invalid && is_valid);
+        let is_news = has_new_holder
+            || ((is_contested || is_refused_name) && is_new_claim)
+            || (was_invalid && is_valid);
         if let Some(name) = membership.name.as_ref().filter(|_| is_news) {
             self.announce_holder(now, id, name);
         }
@@ -391,6 +401,10 @@ impl Fleets {
             ended.extend(gone.map(|member| (*id, member.membership.node_id())));
         }
         ended.into_iter().for_each(|(id, node)| self.discard(id, node));
+
+        for id in self.fleets.keys().copied().collect::<Vec<_>>() {
+            self.sweep_titles(id);
+        }
     }
 
     fn discard(&mut self, id: FleetId, node: NodeId) {

@@ -12,6 +12,8 @@
 //! | `stand_ins`, `roster` | the members that answer for a relay while it is away, and what they hold |
 //! | `census` | whether a relay's list of members is complete |
 //! | `members`, `directory` | the known memberships and their names |
+//! | `titles`, `short_names` | the role that a name belongs to, and the fleet in which it was first used |
+//! | `insiders` | who is told of the members |
 //! | `lookups`, `queries`, `listings`, `watches` | lookups and the roster, and the later changes of a name |
 //! | `status`, `suspects` | whether a member runs and takes calls |
 //! | `tags`, `tag_watchers`, `tag_digests` | the members with a tag, for a caller, on its relay, and after a new link |
@@ -32,6 +34,7 @@ mod counters;
 mod custody;
 mod departures;
 mod directory;
+mod insiders;
 pub mod limits;
 mod listings;
 mod lookups;
@@ -47,6 +50,7 @@ mod relays;
 mod replica_log;
 mod roster;
 mod rows;
+mod short_names;
 mod stand_ins;
 mod status;
 mod succession;
@@ -55,6 +59,7 @@ mod sync;
 mod tag_digests;
 mod tag_watchers;
 mod tags;
+mod titles;
 mod transfers;
 mod watches;
 pub mod wire;
@@ -111,6 +116,10 @@ pub struct Fleets {
     recovered: BTreeSet<FleetId>,
     /// The memberships of earlier keys that wait for the owner's confirmation.
     withheld: BTreeMap<FleetId, Membership>,
+    /// This agent's proofs that it holds a signing key.
+    key_proofs: BTreeMap<FleetId, Vec<u8>>,
+    /// The fleet in which each name was first used without a fleet's name.
+    short_names: BTreeMap<Name, short_names::ShortName>,
     /// The identities admitted by each invitation that this node counts.
     uses: BTreeSet<(FleetId, PublicKey, NodeId)>,
     peers: BTreeMap<NodeId, Peer>,
@@ -221,6 +230,8 @@ struct Peer {
     synced: BTreeSet<FleetId>,
     /// The fleets for which it may be able to confirm members.
     administers: BTreeSet<FleetId>,
+    /// The signing key that it has proved to hold for each fleet.
+    keys: BTreeMap<FleetId, PublicKey>,
     /// The fleets that it says it looks after.
     looks_after: BTreeSet<FleetId>,
     /// The fleets of which it says that it may lack members.
@@ -317,6 +328,8 @@ impl Fleets {
             left: BTreeSet::new(),
             recovered: BTreeSet::new(),
             withheld: BTreeMap::new(),
+            key_proofs: BTreeMap::new(),
+            short_names: BTreeMap::new(),
             uses: BTreeSet::new(),
             peers: BTreeMap::new(),
             token_relays: BTreeMap::new(),
@@ -392,6 +405,7 @@ impl Fleets {
                 None => self.on_members(now, from, id, RequestId(query), listings),
             },
             Exchange::Holder(listing) => self.on_holder(now, from, id, &listing),
+            Exchange::Titles(titles) => self.on_titles(now, from, id, titles),
             Exchange::Apply(application) => self.on_application(now, from, id, &application),
             Exchange::Certificate(certificate) => {
                 self.on_decision(now, from, id, Some(certificate.into()))
@@ -468,7 +482,7 @@ impl Fleets {
         let queries = self.queries.values().map(|query| query.next_wakeup(now));
         let queries = queries.chain(self.lookups.deadline(now.mono));
         let carried = [
-            self.report_deadline(),
+            self.report_deadline(now),
             self.stranded_deadline(),
             self.tag_watchers.deadline(),
             self.choices_due.next(),

@@ -91,22 +91,28 @@ impl Fleets {
         let mut terms = Terms::clone(own);
         (terms.name, terms.default_name) = (Some(name.clone()), None);
         if let Some(holder) = fleet.directory.holder(now.wall, name).map(|it| &it.membership) {
-            if !holder.has_tags(&own.tags) || holder.invitation().names != own.invitation().names {
+            let is_twin = holder.role().is_replaceable_by(own.role())
+                && holder.invitation().names == own.invitation().names;
+            if !is_twin {
                 return Some(Err(NameObstacle::Held(name.clone(), holder.node_id())));
             }
             // It replaces that member, as a join under this name would.
             terms.since = now.wall;
+        } else if let Some(title) = fleet.directory.titles.get(name)
+            && title.holder != self.me
+            && !title.role().passes_name_to(own.role())
+        {
+            return Some(Err(NameObstacle::Held(name.clone(), title.holder)));
         }
         Some(self.sign_name(now, ledger, own, terms).map_err(NameObstacle::Refused))
     }
 
-    /// Adds part of the node ID to the machine's name, if a seed says that another member has that.
-    pub(super) fn give_way_to(&mut self, now: Now, id: FleetId, holder: &Listing) {
+    /// Adds part of the node ID to the machine's name, after a seed has said whose that name is.
+    pub(super) fn give_way(&mut self, now: Now, id: FleetId) {
         let Fleet { directory, application, .. } = &*self.fleets[&id];
         let Some(own) = directory.member(self.me).filter(|own| {
             own.membership.is_named_by_default()
                 && application.is_none()
-                && directory.holder_for(now.wall, &own.membership) == Some(holder.member)
                 && directory.needs_other_name(now.wall, own)
         }) else {
             return;

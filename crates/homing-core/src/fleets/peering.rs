@@ -148,9 +148,16 @@ impl Fleets {
     }
 
     /// Returns when the next report can be sent, if there is one.
-    pub(super) fn report_deadline(&self) -> Option<Mono> {
-        let mut peerings = self.fleets.values().flat_map(|fleet| fleet.peerings.values());
-        peerings.any(Peering::is_ready).then_some(self.next_report)
+    pub(super) fn report_deadline(&self, now: Now) -> Option<Mono> {
+        self.due_reports(now).next().map(|_| self.next_report)
+    }
+
+    /// Lists the carriers that are owed a report. An outsider's wait until it has been admitted.
+    fn due_reports(&self, now: Now) -> impl Iterator<Item = (FleetId, NodeId, &Peering)> {
+        let all = self.fleets.iter().flat_map(|(id, fleet)| {
+            fleet.peerings.iter().map(|(carrier, peering)| (*id, *carrier, peering))
+        });
+        all.filter(move |(id, carrier, it)| it.is_ready() && self.is_insider(now, *id, *carrier))
     }
 
     /// Sends each carrier at most one report. Fleets take turns, and those with changes go first.
@@ -159,12 +166,10 @@ impl Fleets {
             return;
         }
         let mut turns = BTreeMap::new();
-        for (id, fleet) in &self.fleets {
-            for (carrier, peering) in fleet.peerings.iter().filter(|(_, p)| p.is_ready()) {
-                let turn = (peering.changed.is_empty(), peering.sent_at, *id);
-                let first = turns.entry(*carrier).or_insert(turn);
-                *first = turn.min(*first);
-            }
+        for (id, carrier, peering) in self.due_reports(now) {
+            let turn = (peering.changed.is_empty(), peering.sent_at, id);
+            let first = turns.entry(carrier).or_insert(turn);
+            *first = turn.min(*first);
         }
         for (carrier, (.., id)) in turns {
             self.next_report = now.mono.after(REPORT_INTERVAL);
@@ -175,7 +180,8 @@ impl Fleets {
     fn send_report(&mut self, now: Now, carrier: NodeId, id: FleetId) {
         let Some(fleet) = self.fleets.get_mut(&id) else { return };
         let Some(peering) = fleet.peerings.get_mut(&carrier) else { return };
-        if peering.backlog.is_empty() && std::mem::take(&mut peering.owes_all) {
+        let starts_over = peering.backlog.is_empty() && std::mem::take(&mut peering.owes_all);
+        if starts_over {
             let all = fleet.directory.iter().map(|member| member.membership.node_id());
             peering.backlog = all.collect();
             peering.backlog.sort_by_cached_key(|node| self.peers.contains_key(node));
@@ -202,6 +208,9 @@ impl Fleets {
         });
         let report = Exchange::Report(number, listings.collect());
         self.send(carrier, id, report);
+        if starts_over {
+            self.send_vacant_titles(now, carrier, id);
+        }
     }
 
     fn peering_mut(&mut self, id: FleetId, carrier: NodeId) -> Option<&mut Peering> {
@@ -344,6 +353,7 @@ impl Fleets {
         }
         let has_changed = directory.holder_for(now.wall, &claim) != before;
         self.write_member(id, node);
+        self.update_title(now, &claim);
         if let Some(name) = claim.name.as_ref().filter(|_| has_changed) {
             self.announce_holder(now, id, name);
         }

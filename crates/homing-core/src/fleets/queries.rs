@@ -1,6 +1,6 @@
 //! Looks up members and lists them, so that a member need not store the whole fleet.
 //!
-//! Answers are verified like any other membership. Only seeds are trusted to report which tags
+//! Answers are verified like any other membership. Only seeds are trusted to report which role
 //! claimed a name first. A query that no seed has answered is repeated at the next seed. A lookup
 //! that is needed waits for as long as its seed stays connected, because slow does not mean unknown.
 //! After a second, a stand-in is asked too.
@@ -11,7 +11,7 @@ use std::time::Duration;
 use homing_types::fleet::{FleetError, FleetId, Ledger, Membership};
 use homing_types::{Mono, Name, NodeId, Now, Record};
 
-use super::directory::has_dropped_out;
+use super::directory::{Directory, Member, has_dropped_out};
 use super::limits::{
     EPHEMERAL_GRACE, FIND_PATIENCE, FIND_REPEAT_BUSY, FIND_REPEAT_FIRST, FIND_TIMEOUT, HANDOVER,
     PAGE_MEMBERS_MAX, ROSTER_TIMEOUT, SOURCES_MAX, STAND_IN_AFTER, STAND_IN_ROUND,
@@ -300,6 +300,9 @@ impl Fleets {
         query: u64,
         after: NodeId,
     ) {
+        if self.turn_away(now, from, id, query) {
+            return;
+        }
         let listings = self.listings_after(now, id, after);
         self.send(from, id, Exchange::Members(query, listings));
     }
@@ -312,6 +315,10 @@ impl Fleets {
         query: u64,
         key: LookupKey,
     ) {
+        // A node ID is as good as an address. An applicant needs it to find the counter of its token.
+        if matches!(key, LookupKey::Name(_)) && self.turn_away(now, from, id, query) {
+            return;
+        }
         if self.stands_in_for(now, id, from) {
             // The asker may have been removed while this agent was off. Any other asks again.
             if !self.is_catching_up {
@@ -319,28 +326,45 @@ impl Fleets {
             }
             return;
         }
+
         let directory = &self.fleets[&id].directory;
-        let found = directory
-            .find_for_peer(now.wall, &key)
-            .map(|member| (member, self.current_listing(now, directory, member)));
-        let name = found.as_ref().and_then(|(member, _)| directory.claim_of(member).name.cloned());
-        let listings = found.into_iter().map(|(_, listing)| listing).collect();
-        if let Some(name) = name {
-            self.watchers.add(from, id, name);
-        } else if let LookupKey::Name(name) = key {
+        let found = directory.find_for_peer(now.wall, &key);
+        let mut listings = Vec::from_iter(found.map(|it| self.current_listing(now, directory, it)));
+        let claimed = found.and_then(|member| directory.claim_of(member).name).cloned();
+        let asked = if let LookupKey::Name(name) = key { Some(name) } else { None };
+        if let Some(member) = found
+            && asked.is_some()
+        {
+            listings.extend(self.latest_twins(now, directory, member));
+        }
+
+        // The title goes first, so that the asker has it when its lookup ends.
+        if let Some(name) = claimed.as_ref().or(asked.as_ref()) {
+            self.send_title_if_vacant(now, &[from], id, name);
+        }
+        match (claimed, asked) {
+            (Some(name), _) => self.watchers.add(from, id, name),
             // The caller may find a member that is just joining in another way, and not ask again.
-            self.watchers.add_spare(from, id, name);
+            (None, Some(name)) => self.watchers.add_spare(from, id, name),
+            (None, None) => {}
         }
         self.send(from, id, Exchange::Members(query, listings));
     }
 
-    /// Asks the seeds who holds a newly claimed name, if other tags claim it, a rule mentions it, or
+    /// Describes the latest members that share a member's name. One of them may have adopted its
+    /// references, which readers and the member itself need to know.
+    fn latest_twins(&self, now: Now, directory: &Directory, member: &Member) -> Vec<Listing> {
+        let twins = directory.latest_twins(&member.membership);
+        twins.into_iter().map(|twin| self.current_listing(now, directory, twin)).collect()
+    }
+
+    /// Asks the seeds who holds a newly claimed name, if another role has it, a rule mentions it, or
     /// this agent works with one of its claimants.
     pub(super) fn confirm_claim(&mut self, now: Now, claim: &Membership) {
         let (id, Some(name)) = (claim.fleet(), &claim.name) else { return };
         let fleet = &self.fleets[&id];
         let is_relevant = fleet.directory.is_named_as_caller(name)
-            || fleet.directory.claimants(name).any(|other| !other.membership.has_tags(&claim.tags))
+            || fleet.directory.has_rival(claim.node_id())
             || self.follows_name(fleet, name);
         if is_relevant && self.has_seed(id) && !self.public {
             self.ask_about_name(id, name, &self.sources(now, id));
@@ -349,12 +373,19 @@ impl Fleets {
 
     /// Tells a newly connected peer who holds the name that it claims, if it could not tell itself.
     pub(super) fn correct_claim(&mut self, now: Now, node: NodeId, id: FleetId) {
-        let listing = self.fleets.get(&id).and_then(|fleet| {
-            let name = fleet.directory.member(node)?.membership.name.as_ref()?;
-            let holder = fleet.directory.holder(now.wall, name)?;
-            Some(self.current_listing(now, &fleet.directory, holder))
-        });
-        if let Some(listing) = listing.filter(|holder| self.is_news_to(node, id, holder)) {
+        let Some(directory) = self.fleets.get(&id).map(|fleet| &fleet.directory) else { return };
+        let Some(member) = directory.member(node) else { return };
+        let Some(name) = member.membership.name.clone() else { return };
+        let Some(holder) = directory.holder(now.wall, &name) else {
+            return self.send_title_if_vacant(now, &[node], id, &name);
+        };
+
+        let mut listings = vec![self.current_listing(now, directory, holder)];
+        if self.public && holder.membership.node_id() == node {
+            listings.extend(self.latest_twins(now, directory, member));
+        }
+        listings.retain(|listing| self.is_news_to(node, id, listing));
+        for listing in listings {
             self.send(node, id, Exchange::Holder(Box::new(listing)));
         }
     }
@@ -386,8 +417,10 @@ impl Fleets {
         }
         if was_asked && self.is_stand_in(now, id, from) && query.page.is_none() {
             query.stand_in_at.remove(&id);
-            for standby in listings.iter().skip(1) {
-                self.accept_found(now, from, id, standby);
+        }
+        if was_asked && query.page.is_none() {
+            for twin in listings.iter().skip(1) {
+                self.accept_found(now, from, id, twin);
             }
         }
         match (was_asked, &mut query.page) {
@@ -397,7 +430,9 @@ impl Fleets {
                 let knows_all = self.is_seed(id, from)
                     || self.administers(id)
                     || self.administrators(id).any(|node| node == from);
-                page.sources += usize::from(knows_all && !self.says_incomplete(from, id));
+                let is_told = self.can_return(now, id, self.me) || self.administers(id);
+                page.sources +=
+                    usize::from(knows_all && is_told && !self.says_incomplete(from, id));
                 self.extend_page(now, from, id, page, listings);
             }
             (true, None) => {

@@ -75,7 +75,8 @@ impl Fleets {
     }
 
     /// Queues all members for a new stand-in.
-    pub(super) fn queue_roster(&mut self, id: FleetId, to: NodeId) {
+    pub(super) fn queue_roster(&mut self, now: Now, id: FleetId, to: NodeId) {
+        self.send_vacant_titles(now, to, id);
         let passed = self.fleets[&id].directory.iter().filter(|it| self.passes_on(id, it));
         let all: Vec<_> = passed.map(|member| member.membership.node_id()).collect();
         self.tag_watchers.queue(to, id, Feed::Roster).extend(all);

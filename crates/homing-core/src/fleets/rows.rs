@@ -3,10 +3,12 @@
 use std::collections::BTreeMap;
 
 use homing_types::fleet::{FleetId, Ledger, Membership, Notice, NoticeId};
-use homing_types::{NodeId, Now, PublicKey};
+use homing_types::{Name, NodeId, Now, PublicKey};
 use minicbor::bytes::ByteVec;
 
 use super::directory::Member;
+use super::short_names::ShortName;
+use super::wire::Title;
 use super::{Application, Fleet, Fleets, FleetsOutput, Status};
 use crate::io::{FleetWrite, Presence};
 
@@ -30,12 +32,25 @@ pub(super) enum Row {
     Offer,
     StandIns,
     Addresses(NodeId),
+    Title(NameHash),
+    ShortName(NameHash),
 }
+
+/// Stands for a name in a row's key. The value has the name itself.
+type NameHash = [u8; 16];
 
 /// The membership, seniority, `left` flag and presence of a [`Member`].
 type StoredMember = (ByteVec, i64, bool, Presence);
 
 impl Row {
+    pub(super) fn title(name: &Name) -> Self {
+        Self::Title(NoticeId::of(name.as_str().as_bytes()).0)
+    }
+
+    pub(super) fn short_name(name: &Name) -> Self {
+        Self::ShortName(NoticeId::of(name.as_str().as_bytes()).0)
+    }
+
     fn key(self, fleet: FleetId) -> Vec<u8> {
         let (letter, subject) = match self {
             Row::Notice(id) => (b'n', id.0.to_vec()),
@@ -54,6 +69,8 @@ impl Row {
             Row::Offer => (b'f', Vec::new()),
             Row::StandIns => (b's', Vec::new()),
             Row::Addresses(id) => (b'v', id.0.to_vec()),
+            Row::Title(name) => (b'y', name.to_vec()),
+            Row::ShortName(name) => (b'z', name.to_vec()),
             Row::Left => (b'x', Vec::new()),
         };
         [&fleet.0.0[..], &[letter], &subject].concat()
@@ -79,6 +96,8 @@ impl Row {
             (b's', _) => Row::StandIns,
             (b'v', id) => Row::Addresses(NodeId(id.try_into().ok()?)),
             (b'x', _) => Row::Left,
+            (b'y', name) => Row::Title(name.try_into().ok()?),
+            (b'z', name) => Row::ShortName(name.try_into().ok()?),
             _ => return None,
         };
         Some((FleetId(PublicKey(*fleet)), row))
@@ -107,6 +126,8 @@ impl FleetWrite {
                     | Row::List
                     | Row::StandIns
                     | Row::Addresses(_)
+                    | Row::Title(_)
+                    | Row::ShortName(_)
             )
         )
     }
@@ -164,6 +185,7 @@ impl Fleets {
     pub fn restore(&mut self, now: Now, rows: &BTreeMap<Vec<u8>, Vec<u8>>) {
         self.restore_rows(now, rows);
         for id in self.fleets.keys().copied().collect::<Vec<_>>() {
+            self.complete_titles(now, id);
             let stored = |row: Row| rows.get(&row.key(id)).map(Vec::as_slice);
             if self.public {
                 self.restore_list(now, id, stored(Row::List));
@@ -233,6 +255,14 @@ impl Fleets {
                 (Row::Transfer, Some(fleet)) => {
                     fleet.transfers.extend(Membership::parse(value).map(|it| (it.node_id(), it)));
                 }
+                (Row::Title(_), Some(fleet)) => {
+                    let title = minicbor::decode::<Title>(value).ok();
+                    fleet.directory.titles.extend(title.map(|it| (it.name.clone(), it)));
+                }
+                (Row::ShortName(_), _) => {
+                    let first_use = minicbor::decode::<ShortName>(value).ok();
+                    self.short_names.extend(first_use.map(|it| (it.name.clone(), it)));
+                }
                 (Row::Administered, Some(fleet)) => fleet.administered = true,
                 (Row::Blank, _) => blank.push(id),
                 _ => {}
@@ -256,6 +286,7 @@ impl Fleets {
             }
             Row::Confirmation(node) => self.queue_for_stand_ins(id, node),
             Row::Use(..) | Row::Census | Row::List | Row::StandIns | Row::Addresses(_) => {}
+            Row::Title(_) | Row::ShortName(_) => {}
             _ => {
                 self.affected.everyone = true;
                 self.touch_replicas();
@@ -278,14 +309,15 @@ impl Fleets {
         self.write(id, row, value.as_deref());
     }
 
-    /// Deletes a fleet, except for the counted uses, which must survive a later return.
+    /// Deletes a fleet, except for the counted uses and the short names, which must outlast it.
     pub(super) fn forget(&mut self, id: FleetId) {
         let Some(fleet) = self.fleets.remove(&id) else { return };
         if !fleet.tags.is_empty() {
             self.replica_log.note_all();
         }
         let notices = fleet.directory.ledger.notices().map(|notice| Row::Notice(notice.id()));
-        for row in notices.chain([
+        let titles = fleet.directory.titles.keys().map(Row::title);
+        for row in notices.chain(titles).chain([
             Row::Application,
             Row::Administered,
             Row::Blank,

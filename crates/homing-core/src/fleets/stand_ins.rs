@@ -242,7 +242,7 @@ impl Fleets {
         for (id, node) in self.lists_due.take_due(now.mono) {
             if self.is_valid_member(now, id, node) {
                 self.send_fellows(now, id, node);
-                self.send_list(id, node);
+                self.send_list(now, id, node);
             }
         }
     }
@@ -275,7 +275,7 @@ impl Fleets {
         }
     }
 
-    fn send_list(&mut self, id: FleetId, to: NodeId) {
+    fn send_list(&mut self, now: Now, id: FleetId, to: NodeId) {
         let list = self.fleets[&id].stand_ins.clone();
         let Some(deposit) = self.deposit_mut(id, to) else { return };
         let told = deposit.list.replace(list.clone());
@@ -286,7 +286,7 @@ impl Fleets {
             list.members.contains(&to) && told.is_none_or(|told| !told.members.contains(&to));
         self.send(to, id, Exchange::StandIns(list));
         if is_new_stand_in {
-            self.queue_roster(id, to);
+            self.queue_roster(now, id, to);
         }
     }
 

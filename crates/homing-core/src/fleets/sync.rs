@@ -182,12 +182,14 @@ impl Fleets {
             let (ledger, followed) = (&fleet.directory.ledger, peer.follows.contains_key(id));
             let theirs = fleet.directory.member(node).filter(|member| !member.left);
             if fleet.involves(self.me) || followed || theirs.is_some() || peer.info.public {
+                let key_proof = self.key_proofs.get(id).filter(|_| kind != HelloKind::Refresh);
                 fleets.push(Summary {
                     fleet: *id,
                     name: ledger.name().clone(),
                     digest: ledger.digest(),
                     administers: fleet.administered.then_some(true),
                     looks_after: trusted_key(&self.confirmers, ledger).map(|_| true),
+                    key_proof: key_proof.cloned().map(ByteVec::from),
                 });
             }
             own.extend(fleet.directory.member(self.me).map(|member| &member.membership));
@@ -231,6 +233,7 @@ impl Fleets {
         for summary in hello.fleets.iter().take(allowance) {
             self.carry(summary.fleet, &summary.name);
         }
+        self.accept_keys(from, &hello.fleets);
         if has_changed_link {
             // It may have sent answers on the old link after this side had left it.
             self.unwatch(from);

@@ -77,6 +77,9 @@ impl Fleets {
         tag: Name,
         after: NodeId,
     ) {
+        if self.turn_away(now, from, id, query) {
+            return;
+        }
         if self.stands_in_for(now, id, from) {
             if !self.is_catching_up {
                 self.send_sample(now, from, id, &tag);

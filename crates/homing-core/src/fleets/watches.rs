@@ -64,7 +64,10 @@ impl Fleets {
     /// Announces a name's holder to its watchers and claimants.
     pub(super) fn announce_holder(&mut self, now: Now, id: FleetId, name: &Name) {
         let directory = &self.fleets[&id].directory;
-        let Some(holder) = directory.holder(now.wall, name) else { return };
+        let Some(holder) = directory.holder(now.wall, name) else {
+            let concerned = Vec::from_iter(self.concerned_with(id, name));
+            return self.send_title_if_vacant(now, &concerned, id, name);
+        };
         let listing = self.current_listing(now, directory, holder);
         self.announce(id, &listing);
     }
@@ -103,14 +106,18 @@ impl Fleets {
     }
 
     fn announce_under(&mut self, id: FleetId, name: &Name, listing: &Listing) {
-        let directory = &self.fleets[&id].directory;
-        let claimants = directory.claimants(name).map(|member| member.membership.node_id());
-        let concerned: BTreeSet<NodeId> = (self.watchers.of(id, name).chain(claimants))
-            .filter(|node| self.follows(*node, id) && self.is_news_to(*node, id, listing))
-            .collect();
+        let mut concerned = self.concerned_with(id, name);
+        concerned.retain(|node| self.is_news_to(*node, id, listing));
         for node in concerned {
             self.send(node, id, Exchange::Holder(Box::new(listing.clone())));
         }
+    }
+
+    /// Lists the linked peers that watch a name or claim it.
+    fn concerned_with(&self, id: FleetId, name: &Name) -> BTreeSet<NodeId> {
+        let claimants = self.fleets[&id].directory.claimants(name);
+        let all = self.watchers.of(id, name).chain(claimants.map(|it| it.membership.node_id()));
+        all.filter(|node| self.follows(*node, id)).collect()
     }
 
     /// Returns whether a peer needs a listing. It needs its own only to learn that it holds a name

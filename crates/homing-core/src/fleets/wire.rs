@@ -3,14 +3,16 @@
 use std::net::SocketAddr;
 
 use homing_types::cbor::{self, CborError};
+use homing_types::fleet::limits::MEMBER_TAGS_MAX;
 use homing_types::fleet::{FleetId, NoticeId};
 use homing_types::limits::{DIRECT_ADDRESSES_MAX, MESSAGE_BYTES_MAX};
-use homing_types::{Name, NodeId, Wall};
+use homing_types::{Name, NodeId, PublicKey, Wall};
 use minicbor::bytes::ByteVec;
 use minicbor::{Decode, Encode};
 
 use super::limits::{
     CARRIED_MAX, FLEETS_MAX, OFFER_MEMBERS_MAX, PAGE_MEMBERS_MAX, REPLICAS_MAX, STAND_INS_MAX,
+    TITLES_PAGE_MAX,
 };
 use crate::io::Presence;
 use crate::message::LookupKey;
@@ -60,6 +62,9 @@ pub struct Summary {
     /// Whether the sender looks after the fleet, and so keeps its members' audit logs.
     #[n(6)]
     pub looks_after: Option<bool>,
+    /// The sender's proof that it holds one of the fleet's signing keys.
+    #[n(7)]
+    pub key_proof: Option<ByteVec>,
 }
 
 /// A message about one fleet.
@@ -176,6 +181,33 @@ pub enum Exchange {
     /// Names those of them that are no longer listed, by the first four bytes of their node IDs.
     #[n(32)]
     Gone(#[n(0)] Name, #[n(1)] Vec<u32>),
+    /// Says to which roles some names belong that nobody holds.
+    #[n(33)]
+    Titles(#[n(0)] Vec<Title>),
+}
+
+/// The role to which a name belongs, which is that of its latest holder.
+#[derive(Clone, Debug, PartialEq, Eq, Encode, Decode)]
+#[cbor(map)]
+pub struct Title {
+    /// The name.
+    #[n(1)]
+    pub name: Name,
+    /// Its latest holder.
+    #[n(2)]
+    pub holder: NodeId,
+    /// The key of that member's invitation.
+    #[n(3)]
+    pub invitation: PublicKey,
+    /// Its tags.
+    #[n(4)]
+    pub tags: Vec<Name>,
+    /// The rank of the first claim to the name.
+    #[n(5)]
+    pub seniority: i64,
+    /// Whether that member was ephemeral.
+    #[n(6)]
+    pub is_ephemeral: bool,
 }
 
 /// The first four bytes of a member's node ID, and of a hash of its state.
@@ -344,6 +376,10 @@ impl FleetMessage {
             Self::About(_, Exchange::Fellows(fellows)) => {
                 fellows.len() <= PAGE_MEMBERS_MAX
                     && fellows.iter().all(|it| it.addresses.direct.len() <= DIRECT_ADDRESSES_MAX)
+            }
+            Self::About(_, Exchange::Titles(titles)) => {
+                titles.len() <= TITLES_PAGE_MAX
+                    && titles.iter().all(|it| it.tags.len() <= MEMBER_TAGS_MAX)
             }
             Self::About(..) => true,
         };

@@ -29,6 +29,8 @@ pub enum FleetCommand {
     Reclaim(FleetId),
     /// Spreads one fleet's notices, and from then on keeps track of all its members.
     Publish(Vec<Notice>),
+    /// Takes an encoded [`KeyProof`](homing_types::fleet::KeyProof), which this run shows its peers.
+    ShowKey(FleetId, Vec<u8>),
     /// Carries and spreads a fleet's notices, on behalf of a signer.
     PassOn(Vec<Notice>),
     /// Takes a signer's word that this carrier's list of members is complete.
@@ -167,7 +169,7 @@ pub enum NameObstacle {
     /// A rename or its invitation has given it this name.
     #[error("an administrator has chosen the name {0}")]
     Assigned(Name),
-    /// A member that it cannot replace holds the name.
+    /// A member that it cannot replace holds the name, or has held it last.
     #[error("{} is the name of member {}", .0, .1.fmt_short())]
     Held(Name, NodeId),
     /// The rule with this number would cease to restrict it.

@@ -72,6 +72,8 @@ pub enum ReferenceCommand {
         ttl: Option<Duration>,
         /// The peers asked to keep it available; `None` keeps the previous list.
         keepers: Option<Vec<NodeId>>,
+        /// The sequence of a predecessor's binding, if the value is taken over from that reference.
+        adopts: Option<homing_types::Seq>,
     },
     /// Signs and announces it again immediately.
     Renew(ReferenceName),

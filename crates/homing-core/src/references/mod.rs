@@ -243,8 +243,8 @@ impl References {
     /// A [`Failure`], in which case nothing was changed.
     pub fn command(&mut self, now: Now, command: ReferenceCommand) -> Result<Answer, Failure> {
         let answer = match command {
-            ReferenceCommand::Publish { name, value, lifetime, ttl, keepers } => {
-                let options = own::PublishOptions { lifetime, ttl, keepers };
+            ReferenceCommand::Publish { name, value, lifetime, ttl, keepers, adopts } => {
+                let options = own::PublishOptions { lifetime, ttl, keepers, adopts };
                 self.publish(now, name, value, options)
             }
             ReferenceCommand::Renew(name) => self.renew_now(now, &name),

@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use homing_types::ipns::{IpnsContent, validity_text};
 use homing_types::limits::IPNS_VALUE_BYTES_MAX;
-use homing_types::reference::{Binding, EMPTY_PATH, SignedBinding};
+use homing_types::reference::{Binding, EMPTY_PATH};
 use homing_types::{
     IdentityKey, IpnsName, IpnsRecord, Mono, NodeId, Now, Reference, ReferenceName, Seq, Wall,
 };
@@ -30,6 +30,7 @@ pub(super) struct PublishOptions {
     pub(super) lifetime: Option<Duration>,
     pub(super) ttl: Option<Duration>,
     pub(super) keepers: Option<Vec<NodeId>>,
+    pub(super) adopts: Option<Seq>,
 }
 
 /// A reference owned by this agent.
@@ -208,7 +209,13 @@ impl References {
         let key = name.derive_key(&self.key, generation);
         let bound = before.as_ref().filter(|_| !fresh).and_then(|b| b.reference.binding.clone());
         let old = before.as_ref().and_then(|b| b.reference.binding.as_ref().map(|b| b.sequence));
-        let binding = bound.unwrap_or_else(|| self.bind(now, &name, &key, old, false));
+        let binding = match (bound, options.adopts) {
+            (Some(bound), None) => bound,
+            (_, adopts) => {
+                let binding = self.binding(now, &name, &key, old.max(adopts));
+                Binding { adopted: adopts.map(|_| true), ..binding }.sign(&self.key)
+            }
+        };
         let content = content(&value, sequence, now.wall.after(lifetime), ttl);
         let record = content
             .sign_marked(&key, Some(lifetime == LIFETIME_LASTING))
@@ -262,25 +269,23 @@ impl References {
         self.commit_own(now, &name, stored, version);
     }
 
-    /// Signs a binding for `name` that is newer than `old`.
-    pub(super) fn bind(
+    /// Prepares a binding for `name` that is newer than `old`.
+    pub(super) fn binding(
         &self,
         now: Now,
         name: &ReferenceName,
         key: &IdentityKey,
         old: Option<Seq>,
-        withdrawn: bool,
-    ) -> SignedBinding {
-        let sequence = Seq(old.map_or(0, |old| old.0.saturating_add(1)).max(now.wall.0));
-        let binding = Binding {
+    ) -> Binding {
+        Binding {
             owner: self.key.public(),
             name: name.clone(),
             key: key.public(),
-            sequence,
+            sequence: Seq(old.map_or(0, |old| old.0.saturating_add(1)).max(now.wall.0)),
             issued: now.wall,
-            withdrawn: withdrawn.then_some(true),
-        };
-        binding.sign(&self.key)
+            withdrawn: None,
+            adopted: None,
+        }
     }
 
     pub(super) fn version(
@@ -418,7 +423,10 @@ impl References {
         let sequence = next_sequence(now, &stored.reference);
         let content = content(EMPTY_PATH, sequence, ends, stored.ttl);
         let record = content.sign(&key).map_err(|e| Failure::Invalid(e.to_string()))?;
-        let binding = self.bind(now, name, &key, old, true);
+        let adopted = stored.reference.binding.as_ref().and_then(|it| it.adopted);
+        let binding =
+            Binding { withdrawn: Some(true), adopted, ..self.binding(now, name, &key, old) };
+        let binding = binding.sign(&self.key);
         stored.reference = Reference { record, binding: Some(binding) };
         let version = self.version(now, &stored, EMPTY_PATH, false);
         self.commit_own(now, name, stored, Some(version));

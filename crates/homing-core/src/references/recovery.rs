@@ -126,7 +126,7 @@ impl References {
         let version = self.version(now, &stored, &stored.reference.record.value_text(), true);
         self.commit_own(now, name, stored, Some(version));
         if let Some(value) = saved_since {
-            let options = PublishOptions { lifetime: None, ttl: None, keepers: None };
+            let options = PublishOptions { lifetime: None, ttl: None, keepers: None, adopts: None };
             if let Err(error) = self.publish(now, name.clone(), value, options) {
                 tracing::warn!(%name, ?error, "cannot publish the latest version again");
             }

@@ -90,8 +90,12 @@ impl References {
         let Ok(record) = content.sign_marked(&key, Some(own.is_lasting())) else {
             return Some(own);
         };
-        let binding = Some(self.bind(now, name, &key, None, version.is_none()));
-        own.reference = Reference { record, binding };
+        let binding = Binding {
+            withdrawn: version.is_none().then_some(true),
+            adopted: old.adopted,
+            ..self.binding(now, name, &key, None)
+        };
+        own.reference = Reference { record, binding: Some(binding.sign(&self.key)) };
         let version = self.version(now, &own, &value, false);
         self.commit_own(now, name, own, Some(version));
         Some(self.own[name].stored.clone())

@@ -279,6 +279,7 @@ fn fleet_messages_match_their_vectors() {
         digest,
         administers: None,
         looks_after: None,
+        key_proof: None,
     }];
     let listing = Listing {
         member,

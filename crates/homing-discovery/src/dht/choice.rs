@@ -33,8 +33,14 @@ async fn look_at_churn(agent: &AgentHandle, advisor: &mut Advisor) {
     let (value, session_s) = (mode.setting(), session.as_secs());
     tracing::info!(%value, size, session_s, "selected the network's DHT mode");
     let name = SETTING_NAME.parse().expect("a valid reference name");
-    let request =
-        ReferenceCommand::Publish { name, value, lifetime: None, ttl: None, keepers: None };
+    let request = ReferenceCommand::Publish {
+        name,
+        value,
+        lifetime: None,
+        ttl: None,
+        keepers: None,
+        adopts: None,
+    };
     if let Err(error) = agent.command(SETTING_NAME, Command::Reference(request)).await {
         tracing::warn!(%error, "failed to publish the DHT mode");
     }

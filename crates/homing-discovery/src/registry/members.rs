@@ -31,8 +31,10 @@ pub fn add_fleet(
         if fleet.ledger.check(now.wall, membership).is_err() {
             continue;
         }
-        // A member with other tags has not taken over the work, only the name.
-        let successor = holders.get(&membership.name).filter(|it| it.has_tags(&membership.tags));
+        // A member in another role has not taken over the work, only the name.
+        let successor = holders
+            .get(&membership.name)
+            .filter(|holder| membership.role().is_replaceable_by(holder.role()));
         let is_replaced = membership.name.is_some() && !entry.holds_name && successor.is_some();
         let offered = entry.record.iter().flat_map(|record| &record.services).cloned();
         let (allowed, denied): (Vec<_>, Vec<_>) =

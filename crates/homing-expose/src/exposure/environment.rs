@@ -14,28 +14,13 @@ use homing_api::documents::ServiceOptions;
 use homing_api::exposures::{ARGUMENT_BYTES_MAX, Target};
 use homing_api::shown::{self, HIDDEN, Secrets};
 use homing_api::{ApiError, Code};
-use homing_os::env_file::{self, Variables};
+use homing_os::env_file::{self, BASE, Variables};
 use homing_os::systemd;
 use nix::unistd::{AccessFlags, access};
 use parking_lot::Mutex;
 
 use super::secret::file::read_steady;
 
-/// These describe the daemon's user, home and host. Launchers such as `npx` and `docker` need them.
-const BASE: [&str; 12] = [
-    "HOME",
-    "HOMING_HOME",
-    "HOMING_SOCKET",
-    "LANG",
-    "LC_ALL",
-    "LOGNAME",
-    "PATH",
-    "SHELL",
-    "TMPDIR",
-    "TZ",
-    "USER",
-    "XDG_RUNTIME_DIR",
-];
 /// What every shell sets, and no server misses.
 const OF_SHELLS: [&str; 7] = ["_", "LS_COLORS", "OLDPWD", "PWD", "SHLVL", "SSH_TTY", "TERM"];
 const FILES_MAX: usize = 16;

@@ -17,13 +17,23 @@ pub(super) const PROGRAM: &str = if cfg!(target_os = "macos") { "/usr/sbin/lsof"
 
 /// Returns the local and remote ends and the user of each open connection that involves `port`.
 pub(super) fn sockets(port: u16) -> Vec<([SocketAddr; 2], u32)> {
+    parse(&run(&format!("-iTCP:{port}")))
+}
+
+/// Returns the users of the UDP sockets that involve `port`.
+pub(super) fn udp_users(port: u16) -> Vec<u32> {
+    let text = run(&format!("-iUDP:{port}"));
+    text.lines().filter_map(|line| line.strip_prefix('u')?.parse().ok()).collect()
+}
+
+fn run(selection: &str) -> String {
     // No calls that can block, no warnings, and no names for hosts, ports or users.
-    let flags = ["-b", "-w", "-n", "-P", "-l", "-Fun", &format!("-iTCP:{port}")];
+    let flags = ["-b", "-w", "-n", "-P", "-l", "-Fun", selection];
     match Command::new(PROGRAM).args(flags).output() {
-        Ok(output) => parse(&String::from_utf8_lossy(&output.stdout)),
+        Ok(output) => String::from_utf8_lossy(&output.stdout).into_owned(),
         Err(error) => {
-            tracing::warn!(%error, "cannot run {PROGRAM}, so the gateway refuses every connection");
-            Vec::new()
+            tracing::warn!(%error, "cannot run {PROGRAM}, so every local connection is refused");
+            String::new()
         }
     }
 }

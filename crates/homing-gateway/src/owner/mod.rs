@@ -1,10 +1,11 @@
-//! Restricts the gateway to the daemon's user and root.
+//! Restricts the gateway and the forwards on loopback to the daemon's user and root.
 //!
 //! Any local user can connect to a loopback port. Linux knows the owner of the client's socket and
 //! is asked in one of two ways. A closed socket shows inode 0 and user 0. It is refused, or any
 //! user could pass as root by closing right after sending. Other systems are asked through `lsof`.
 //! Unknown sockets are refused everywhere.
 
+mod forward;
 mod lsof;
 mod table;
 #[cfg(test)]
@@ -16,6 +17,7 @@ use homing_api::{ApiError, Code};
 #[cfg(target_os = "linux")]
 use homing_os::sockets::Query;
 
+pub use forward::{ForwardOwners, check_sender};
 use table::{Source, Table};
 
 /// Finds out who is at the other end of a connection.
@@ -46,7 +48,7 @@ impl Owners {
     ) -> Result<(), ApiError> {
         let refusal = |message: &str| ApiError::new(Code::PermissionDenied, message);
         match self.user(client, server).await {
-            Some(uid) if uid == 0 || uid == nix::unistd::geteuid().as_raw() => Ok(()),
+            Some(uid) if is_admitted(uid) => Ok(()),
             Some(uid) => {
                 let why = format!("the connection comes from user {uid}");
                 let error = refusal("this gateway serves another user of this machine");
@@ -74,4 +76,8 @@ impl Owners {
             Self::Table(table) => table.user(client, server).await,
         }
     }
+}
+
+fn is_admitted(uid: u32) -> bool {
+    uid == 0 || uid == nix::unistd::geteuid().as_raw()
 }

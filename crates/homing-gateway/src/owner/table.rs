@@ -8,7 +8,7 @@
 //! every connection that arrived before it began.
 
 use std::collections::HashMap;
-use std::net::{IpAddr, SocketAddr};
+use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr};
 use std::sync::atomic::{AtomicU64, Ordering};
 
 use tokio::sync::Mutex;
@@ -70,6 +70,21 @@ fn read(source: Source) -> Users {
     }
     let text = |file| std::fs::read_to_string(file).unwrap_or_default();
     ["/proc/net/tcp", "/proc/net/tcp6"].map(text).concat().lines().filter_map(row).collect()
+}
+
+/// Lists the users of the open UDP sockets that can have sent from `client`.
+pub(super) fn udp_users(client: SocketAddr) -> Vec<u32> {
+    if !cfg!(target_os = "linux") {
+        return lsof::udp_users(client.port());
+    }
+    let wildcards = [Ipv4Addr::UNSPECIFIED.into(), Ipv6Addr::UNSPECIFIED.into()];
+    let wildcards = wildcards.map(|ip: IpAddr| SocketAddr::new(ip, client.port()));
+    let keys = [client, mapped(client), wildcards[0], wildcards[1]].map(key);
+
+    let text = |file| std::fs::read_to_string(file).unwrap_or_default();
+    let table = ["/proc/net/udp", "/proc/net/udp6"].map(text).concat();
+    let senders = table.lines().filter_map(row).filter(|([local, _], _)| keys.contains(local));
+    senders.map(|(_, user)| user).collect()
 }
 
 /// Parses the line of a socket that is still open.

@@ -75,3 +75,12 @@ fn a_socket_listed_by_lsof_never_gets_the_user_of_another_process() {
     let found = lsof::parse(text).into_iter().map(|([local, _], user)| (local.port(), user));
     assert_eq!(Vec::from_iter(found), [(1, 0), (3, 501)]);
 }
+
+#[tokio::test]
+async fn a_datagram_is_admitted_while_its_socket_is_open() {
+    for bound in ["127.0.0.1:0", "0.0.0.0:0"] {
+        let client = std::net::UdpSocket::bind(bound).unwrap();
+        let from = SocketAddr::from(([127, 0, 0, 1], client.local_addr().unwrap().port()));
+        assert_eq!(super::check_sender(from).await, Ok(()));
+    }
+}

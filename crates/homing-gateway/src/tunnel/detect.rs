@@ -71,6 +71,14 @@ pub(super) fn classify(first: &[u8], facts: Facts) -> Option<Traffic> {
     }
 }
 
+/// Returns whether the first request says which page has made it.
+pub(super) fn is_from_browser(first: &[u8]) -> bool {
+    let mut fields = [EMPTY_HEADER; DETECTION_FIELDS_MAX];
+    let mut request = Request::new(&mut fields);
+    request.parse(first).is_ok()
+        && ["origin", "sec-fetch-site"].iter().any(|name| !field(&request, name).is_empty())
+}
+
 /// Returns whether further requests may follow. No host accepts an upgrade to `h2c`.
 fn is_ordinary(request: &Request<'_, '_>) -> bool {
     request.version == Some(1)

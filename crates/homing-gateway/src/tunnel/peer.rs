@@ -20,7 +20,7 @@ use tokio::time::{Instant, sleep_until};
 use tracing::debug;
 
 use super::client::TunnelClient;
-use super::detect::{Facts, Traffic, classify};
+use super::detect::{Facts, Traffic, classify, is_from_browser};
 use super::tie::{Choice, Tie};
 use crate::limits::{AGENT_SERVICES_MAX, DETECTION_WAIT_MAX};
 use crate::mesh::MeshStream;
@@ -45,6 +45,13 @@ impl PeerTunnel {
         Self { gateway, target, choice }
     }
 
+    /// Refuses the requests that a browser makes for a page of another origin.
+    #[must_use]
+    pub fn refusing_pages(mut self) -> Self {
+        self.gateway.refuses_pages = true;
+        self
+    }
+
     /// Returns whether a connection that begins so is served by request, or `None` if that is open.
     #[must_use]
     pub fn takes(&self, reads: Reads, first: &[u8]) -> Option<bool> {
@@ -63,7 +70,11 @@ impl PeerTunnel {
             }
             known.insert(self.target.clone());
         }
-        Some(traffic != Traffic::Bytes || self.takes_all())
+
+        // A browser uses one connection for several pages, so each of its requests is checked.
+        let is_guarded =
+            self.gateway.refuses_pages && reads == Reads::Http && is_from_browser(first);
+        Some(traffic != Traffic::Bytes || self.takes_all() || is_guarded)
     }
 
     /// An SDK believes `Homing-Replica`, so no response from a tag may reach it unread.

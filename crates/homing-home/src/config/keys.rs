@@ -50,7 +50,7 @@ keys! {
     "multicast_dns" Bool "true" "ask the local network for silent peers that no relay leads to, and answer peers there";
     "services" List "" "services to advertise, such as mcp or 8080";
     "expose" List "" "services to expose from the start, each as NAME=TARGET, such as web=8080";
-    "forward" List "" "local ports that the daemon forwards, each as LOCAL=PEER/SERVICE, such as 5432=db/postgres";
+    "forward" List "" "local ports that the daemon forwards, each as LOCAL=PEER/SERVICE [--shared], such as 5432=db/postgres";
     "card" Text "" "file with the agent card to sign and publish from the start";
     "processes.max" Number "128" "processes that exposed commands may run at once, one for each stream or MCP session";
     "processes.max_per_peer" Number "64" "how many of those processes may run for one peer";
@@ -131,7 +131,7 @@ keys! {
     "calls.max_age" Text "30d" "how long calls are kept, 1s to 3650d";
     "gossip.enabled" Bool "true" "exchange records with trusted peers and public neighbours";
     "gateway.enabled" Bool "true" "serve programs on this machine: paths, HTTP proxy and SOCKS5 on one loopback port";
-    "gateway.listen" Text "" "loopback TCP address; unset: 127.0.0.1:7420, or a port of its own if that is taken";
+    "gateway.listen" Text "" "loopback TCP address; unset: 127.0.0.1:7420, or a port of its own for a second agent";
     "gateway.mesh_only" Bool "false" "restrict the gateway's proxies to agents and refuse other hosts";
     "console.listen" Text ""
         "loopback TCP address of the web console, such as 127.0.0.1:7421; unset: a free port on demand";

@@ -192,7 +192,10 @@ mod tests {
         let t = connection.transaction().unwrap();
         let fleet =
             homing_types::fleet::FleetId(homing_types::IdentityKey::from_seed([1; 32]).public());
-        let meaning = homing_core::io::Meaning::of_member(fleet, NodeId([2; 32]), &[]);
+        let meaning = homing_core::io::Meaning {
+            fleets: vec![fleet],
+            ..homing_core::io::Meaning::of_peer(NodeId([2; 32]))
+        };
         let id = message(0, Placement::Fixed).parcel.id;
         let earlier = Placement::Movable(Addressee::Tag("tag:db".parse().unwrap(), None));
         assert_eq!(placement_of(&format!("{id} movable tag:db"), id), Some(earlier));

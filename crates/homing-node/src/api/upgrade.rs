@@ -60,6 +60,9 @@ struct ConnectQuery {
     /// Whether the connection is treated like one that the listener of `homing forward` accepts.
     #[serde(default)]
     forward: bool,
+    /// Whether that forward also serves other users and web pages.
+    #[serde(default)]
+    shared: bool,
 }
 
 /// Handles `POST /v1/connect`.
@@ -79,7 +82,7 @@ pub(super) async fn connect(
     if switch.to == UPGRADE_LISTENER {
         let forward = Forward {
             dialer: dialer.clone(),
-            requests: state.node.shared.tunnels.for_forward(&wanted.peer, &service),
+            requests: state.node.shared.tunnels.for_forward(&wanted.peer, &service, wanted.shared),
             peer: wanted.peer,
             service,
             limit: CallLimit { timeout: limit.min(ATTEMPT_MAX), extensible },
@@ -97,7 +100,7 @@ pub(super) async fn connect(
     };
     let tunnels = &state.node.shared.tunnels;
     if wanted.forward {
-        let server = tunnels.for_forward(&wanted.peer, &service);
+        let server = tunnels.for_forward(&wanted.peer, &service, wanted.shared);
         let opening = in_attempts(limit, ATTEMPT_MAX, attempt);
         return routed::connect(switch, server, opening, &state.node).await;
     }

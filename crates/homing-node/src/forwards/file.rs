@@ -46,7 +46,7 @@ impl SavedForwards {
         let document: Document =
             serde_json::from_slice(&bytes).map_err(|error| damaged(error.to_string()))?;
         let parse = |saved: SavedForward| {
-            let rule = ForwardRule::new(&saved.local, &saved.to);
+            let rule = ForwardRule::new(&saved.local, &saved.to, saved.shared);
             Ok((rule.map_err(|error| damaged(error.message))?, saved.source))
         };
         document.forwards.into_iter().map(parse).collect::<Result<_, _>>().map(Self)
@@ -76,5 +76,11 @@ impl SavedForwards {
 }
 
 pub(super) fn describe(rule: &ForwardRule, source: ServiceSource) -> SavedForward {
-    SavedForward { local: rule.local.to_string(), to: rule.to.to_string(), source, error: None }
+    SavedForward {
+        local: rule.local.to_string(),
+        to: rule.to.to_string(),
+        shared: rule.shared,
+        source,
+        error: None,
+    }
 }

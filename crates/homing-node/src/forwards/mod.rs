@@ -87,7 +87,7 @@ impl Node {
     }
 
     async fn put_forward(&self, request: SaveForward) -> Result<Done, ApiError> {
-        let rule = ForwardRule::new(&request.local, &request.to)?;
+        let rule = ForwardRule::new(&request.local, &request.to, request.shared)?;
         let source = if request.from_flag { ServiceSource::Flag } else { ServiceSource::Saved };
         let _changing = self.shared.changing.lock().await;
         let mut saved = self.saved_forwards().await?;
@@ -123,11 +123,17 @@ impl Node {
         old: Option<&ForwardRule>,
         saved: &SavedForwards,
     ) -> Result<Plan, ApiError> {
-        let ForwardRule { local, to } = rule;
+        let ForwardRule { local, to, shared } = rule;
         let mut plan = Plan::on(&old.map(ToString::to_string));
         match old {
             Some(old) if old != rule => {
-                plan.change(format!("forward {local} to {to} instead of {}", old.to));
+                if old.to != *to {
+                    plan.change(format!("forward {local} to {to} instead of {}", old.to));
+                }
+                if old.shared != *shared {
+                    let verb = if *shared { "open" } else { "close" };
+                    plan.change(format!("{verb} {local} to other users and web pages"));
+                }
                 plan.cuts = self.connections_of(old);
                 plan.warnings.extend(self.return_of_setting(local));
             }
@@ -141,10 +147,10 @@ impl Node {
             None => plan.change(format!("forward {local} to {to}")),
         }
 
-        if let LocalAddress::Tcp(at) = local
-            && at.host != "localhost"
-            && !at.host.parse().is_ok_and(|ip: std::net::IpAddr| ip.is_loopback())
-        {
+        if *shared && old.is_none_or(|old| old != rule) {
+            plan.gains.push(format!("every user of this machine: {to}, as this agent"));
+        }
+        if matches!(local, LocalAddress::Tcp(_)) && !local.is_loopback() {
             plan.warnings.push(format!("anyone who can reach {local} can call {to} as this agent"));
         }
         Ok(plan)
@@ -230,8 +236,8 @@ impl Node {
     }
 
     async fn serve_forward(&self, rule: ForwardRule, mut bound: Option<LocalListener>) {
-        let ForwardRule { local, to } = rule;
-        let (_bound, listener) = loop {
+        let ForwardRule { local, to, shared } = rule;
+        let (bound, listener) = loop {
             match listen(&local, bound.take()).await {
                 Ok(listening) => break listening,
                 Err(error) => self.note_forward(&local, Some(error)),
@@ -241,9 +247,10 @@ impl Node {
         self.note_forward(&local, None);
         info!(%local, %to, "forwarding");
 
+        let is_shared = shared || crate::local_listener::is_public(&bound.place);
         let forward = Forward {
             dialer: self.shared.dialer.clone(),
-            requests: self.shared.tunnels.for_forward(&to.peer, &to.service),
+            requests: self.shared.tunnels.for_forward(&to.peer, &to.service, is_shared),
             peer: to.peer,
             service: to.service,
             limit: LIMIT,

@@ -175,6 +175,10 @@ impl Node {
             return Ok(FleetChange { changed: plan.changed, plan: Some(plan), ..change });
         }
 
+        let keyring = Keyring::of(self.home());
+        if let Some(show) = keyring.show_key(self.now().wall, &ledger, self.node_id()) {
+            self.done(ledger.name().as_str(), show).await?;
+        }
         let publish = Command::Fleet(FleetCommand::Publish(ledger.notices().cloned().collect()));
         let earlier = self.query(|agent| agent.unaware_relays()).await?;
         let published = self.done(ledger.name().as_str(), publish).await;

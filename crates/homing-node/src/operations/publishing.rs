@@ -17,8 +17,8 @@ use homing_core::io::{ReferenceCommand, ReferenceKey};
 use homing_dht::Mode;
 use homing_dht::mode::SETTING_NAME;
 use homing_home::outgoing::Excludes;
-use homing_types::ReferenceName;
 use homing_types::reference::content_path;
+use homing_types::{ReferenceName, Seq};
 
 use super::references::reference_name;
 use crate::node::Node;
@@ -83,16 +83,39 @@ impl Node {
         request: PublishContent,
         meters: &Meters,
     ) -> Result<Reference, ApiError> {
-        self.publish_version(request, meters, false).await
+        let name = reference_name(&request.name)?;
+        self.refuse_if_retired(&name).await?;
+        self.publish_version(request, meters, None).await
     }
 
-    /// With `is_kept`, the keepers have the content already, under another owner's reference.
+    /// Fails if another host has adopted one of this agent's references, so that no reader follows it.
+    async fn refuse_if_retired(&self, name: &ReferenceName) -> Result<(), ApiError> {
+        let key = ReferenceKey::Bound { owner: self.node_id(), name: name.clone() };
+        let known = self.query(move |agent| agent.known_reference(&key)).await?;
+        if known.is_none_or(|it| it.is_withdrawn()) {
+            return Ok(());
+        }
+        let Some(adopter) = self.shared.content.adopter(self.node_id(), name.as_str()).await else {
+            return Ok(());
+        };
+
+        let message = format!("{name} was taken over by {}", adopter.fmt_short());
+        Err(ApiError::new(Code::StaleSequence, message)
+            .why("that member has this agent's name too, and readers get its versions")
+            .hint(format!(
+                "go on from its latest version: {HOMING} ref adopt {name}; or start from nothing: \
+                 {HOMING} ref withdraw {name}"
+            )))
+    }
+
+    /// `adopts` is the sequence of a predecessor's binding, if the value comes from that reference.
+    /// The keepers then have the content already.
     #[homing_os::boxed]
     async fn publish_version(
         &self,
         request: PublishContent,
         meters: &Meters,
-        is_kept: bool,
+        adopts: Option<Seq>,
     ) -> Result<Reference, ApiError> {
         let content = &self.shared.content;
         let name = reference_name(&request.name)?;
@@ -100,7 +123,7 @@ impl Node {
         let named = self.new_keepers(&name, &request).await?;
         self.inherit_before_publishing(&name, named.as_ref()).await?;
         let inherited = self.inherited_keepers(&name, &request).await?;
-        let is_second_name = is_kept || inherited.is_some();
+        let is_second_name = adopts.is_some() || inherited.is_some();
         let new_keepers = named.or(inherited);
         let keepers = new_keepers.clone().or_else(|| content.keepers_of(name.as_str()));
         let keepers = keepers.filter(|keepers| !keepers.names.is_empty());
@@ -126,6 +149,7 @@ impl Node {
             lifetime: request.lifetime_s.map(Duration::from_secs),
             ttl: request.ttl_s.map(Duration::from_secs),
             keepers: agents,
+            adopts,
         };
         // Once it is signed, the store has to hear of it even if the caller has left.
         let (node, signed_after) = (self.clone(), self.now().wall);
@@ -176,14 +200,16 @@ impl Node {
             // An earlier host with this agent's own key may have saved a later version.
             content.recover(&name).await;
             let key = ReferenceKey::Bound { owner: self.node_id(), name: reference_name(&name)? };
-            if self.knows_reference(key).await? {
+            if self.knows_reference(key).await?
+                && content.adopter(self.node_id(), &name).await.is_none()
+            {
                 continue;
             }
             match content.legacy(&predecessors, &name).await {
                 Some(legacy) => references.push(self.adopt(&name, &legacy).await?),
                 None if wanted.is_some() => {
                     let message =
-                        format!("no earlier host with this agent's name and tags has {name}");
+                        format!("no earlier host with this agent's name and role has {name}");
                     return Err(ApiError::new(Code::NotFound, message)
                         .hint("see what its keepers have; on one of them: homing ref list"));
                 }
@@ -212,7 +238,8 @@ impl Node {
             value: Some(legacy.reference.record.value_text()),
             ..Default::default()
         };
-        self.publish_version(request, &Meters::default(), true).await
+        let adopts = legacy.reference.binding.as_ref().map(|binding| binding.sequence);
+        self.publish_version(request, &Meters::default(), adopts).await
     }
 
     /// Returns the keepers for a second name of a kept version, such as `best`.

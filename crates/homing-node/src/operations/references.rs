@@ -380,7 +380,15 @@ impl Node {
                 let name = reference_name(name)?;
                 let content = &self.shared.content;
                 match content.find_agent(owner).await {
-                    Ok(owner) => return Ok(ReferenceKey::Bound { owner, name }),
+                    Ok(found) => {
+                        // A node ID means that host, but a name means whoever carries on its work.
+                        let adopter = if found.to_string().starts_with(owner) {
+                            None
+                        } else {
+                            content.adopter(found, name.as_str()).await
+                        };
+                        return Ok(ReferenceKey::Bound { owner: adopter.unwrap_or(found), name });
+                    }
                     Err(error) => match content.owner_with_short_id(owner).await {
                         Some(owner) => return Ok(ReferenceKey::Bound { owner, name }),
                         None => error,

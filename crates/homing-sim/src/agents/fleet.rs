@@ -4,7 +4,9 @@ use std::time::Duration;
 
 use homing_core::Command;
 use homing_core::io::{FleetCommand, PeerRef};
-use homing_types::fleet::{Body, FleetId, Invitation, Ledger, MemberName, NoticeId, TagRef, Token};
+use homing_types::fleet::{
+    Body, FleetId, Invitation, KeyProof, Ledger, MemberName, NoticeId, TagRef, Token,
+};
 use homing_types::{IdentityKey, Name, NodeId};
 use serde_json::{Value, json};
 
@@ -85,6 +87,9 @@ impl Admin {
         let run = mesh.run_of(self.agent);
         let notice = self.ledger.sign(mesh.now_of(run).wall, &self.key, body);
         let notices = self.ledger.notices().cloned().collect();
+        let holder = mesh.id(self.agent);
+        let proof = KeyProof::sign(mesh.now_of(run).wall, self.fleet(), &self.key, holder);
+        mesh.command(run, Command::Fleet(FleetCommand::ShowKey(self.fleet(), proof)));
         mesh.command(run, Command::Fleet(FleetCommand::Publish(notices)));
         notice.expect("the fleet's key signs anything").id()
     }

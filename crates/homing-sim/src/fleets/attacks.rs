@@ -120,6 +120,7 @@ impl Fleet {
                 digest,
                 administers: None,
                 looks_after: None,
+                key_proof: None,
             }];
             let hello =
                 FleetHello { fleets, memberships: vec![membership.to_vec().into()], reply: false };

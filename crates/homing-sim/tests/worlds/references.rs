@@ -32,8 +32,14 @@ fn row(world: &mut Mesh, count: usize) -> Vec<AgentIx> {
 
 fn publish(world: &mut Mesh, owner: AgentIx, value: &str) {
     let (name, value) = ("planner/checkpoint".parse().expect("a name"), value.to_owned());
-    let publish =
-        ReferenceCommand::Publish { name, value, lifetime: None, ttl: None, keepers: None };
+    let publish = ReferenceCommand::Publish {
+        name,
+        value,
+        lifetime: None,
+        ttl: None,
+        keepers: None,
+        adopts: None,
+    };
     tell(world, owner, publish);
 }
 

@@ -232,6 +232,11 @@ struct Connection {
 impl Connection {
     async fn run(mut self, local: Local) {
         let shared = self.shared.clone();
+        if let Err(refusal) = shared.forward.requests.admit(&local).await {
+            self.report.error = Some(refusal);
+            return self.tell(State::Ended, None).await;
+        }
+
         if shared.reports_all {
             self.tell(State::Accepted, None).await;
         }

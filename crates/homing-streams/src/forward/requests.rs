@@ -27,6 +27,9 @@ pub struct PlainConnection {
 
 /// Serves the connections to one service request by request.
 pub trait RequestServer: Send + Sync {
+    /// Fails if the user behind a new connection may not use the forward.
+    fn admit<'a>(&'a self, local: &'a Local) -> BoxFuture<'a, Result<(), ApiError>>;
+
     /// Returns whether it takes a connection that begins so, or `None` if it needs more bytes.
     fn takes(&self, reads: Reads, first: &[u8]) -> Option<bool>;
 

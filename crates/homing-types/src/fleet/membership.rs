@@ -16,7 +16,7 @@ use minicbor::{Decode, Encode};
 
 use super::limits::{EPHEMERAL_LIFETIME, MEMBERSHIP_BYTES_MAX};
 use super::signed::Payload;
-use super::{FleetError, FleetId, Invitation, Notice, Party};
+use super::{FleetError, FleetId, Invitation, Notice, Party, Role};
 use crate::limits::RECORD_BYTES_MAX;
 use crate::record::append_fields;
 use crate::sign1::Envelope;
@@ -428,6 +428,12 @@ impl Membership {
     #[must_use]
     pub fn invitation(&self) -> &Invitation {
         self.notice().invitation().expect("parsing has checked the notice's kind")
+    }
+
+    /// Returns the role on which its claim to its name rests.
+    #[must_use]
+    pub fn role(&self) -> Role<'_> {
+        self.invitation().role()
     }
 
     /// Describes the member for a policy, assuming that it holds the name it claims.

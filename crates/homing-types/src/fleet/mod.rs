@@ -12,11 +12,13 @@ mod error;
 mod invitation;
 mod invite_limits;
 mod issuer;
+mod key_proof;
 mod ledger;
 pub mod limits;
 mod membership;
 mod notice;
 mod policy;
+mod role;
 mod signed;
 mod snapshot;
 mod tag;
@@ -37,6 +39,7 @@ pub use error::FleetError;
 pub use invitation::{Invitation, Label, NamePattern, UseLimit};
 pub use invite_limits::{InviteFault, InviteLimits};
 pub use issuer::Issuer;
+pub use key_proof::KeyProof;
 pub use ledger::{
     Assignment, Ledger, Losses, RelayEntry, Usage, confirmer_keys, confirmer_name, rank_relays,
 };
@@ -45,6 +48,7 @@ pub use notice::{Body, Notice, NoticeId};
 pub use policy::{
     Action, Difference, Edit, Party, Policy, PolicyFault, PolicyPart, PolicyTest, Rule, Selector,
 };
+pub use role::Role;
 pub use snapshot::Snapshot;
 pub use tag::TagRef;
 pub use token::Token;

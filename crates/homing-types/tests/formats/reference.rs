@@ -34,6 +34,7 @@ fn reference(name: &str, generation: u32) -> (Reference, Value) {
         sequence: Seq(ISSUED.0),
         issued: ISSUED,
         withdrawn: None,
+        adopted: None,
     };
     let reference = Reference { record, binding: Some(binding.sign(&key(7))) };
     let ipns = *reference.record.name();

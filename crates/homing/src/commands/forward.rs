@@ -6,7 +6,6 @@
 mod connections;
 mod saved;
 
-use std::net::SocketAddr;
 use std::sync::Arc;
 use std::sync::atomic::AtomicU64;
 use std::time::Duration;
@@ -14,8 +13,9 @@ use std::time::Duration;
 use clap::Args;
 use homing_api::places::{LocalAddress, PeerService};
 use homing_api::{ApiError, Code};
+use homing_gateway::ForwardOwners;
 use homing_node::daemon::raise_open_files;
-use homing_node::local_listener::LocalListener;
+use homing_node::local_listener::{LocalListener, is_public};
 use homing_types::Service;
 use serde::Serialize;
 
@@ -53,6 +53,9 @@ pub(crate) struct ForwardArgs {
     /// --resume`
     #[arg(long)]
     resume: bool,
+    /// Let other users of this machine, and any web page in a browser here, use the port
+    #[arg(long)]
+    shared: bool,
     /// Return at once, and have the daemon run the forward, also after a restart
     #[arg(long, conflicts_with = "resume")]
     save: bool,
@@ -74,7 +77,7 @@ pub(crate) async fn run(session: &Session, args: &ForwardArgs) -> Outcome {
         return saved::run(session, args.command.as_ref()).await;
     };
     if args.save {
-        return saved::save(session, local, to, &args.plan).await;
+        return saved::save(session, local, to, args).await;
     }
     if args.plan.dry_run {
         return Err(ApiError::new(Code::Usage, "--dry-run needs --save")
@@ -83,7 +86,7 @@ pub(crate) async fn run(session: &Session, args: &ForwardArgs) -> Outcome {
 
     let mut terminate = signals::terminate()?;
     tokio::select! {
-        ended = forward(session, local, to, args.resume) => ended.map(|never| match never {}),
+        ended = forward(session, local, to, args) => ended.map(|never| match never {}),
         // Return normally on both signals, so that a Unix socket file is removed.
         _ = tokio::signal::ctrl_c() => Ok(Code::Interrupted.exit()),
         _ = terminate.recv() => Ok(super::OK),
@@ -94,8 +97,9 @@ async fn forward(
     session: &Session,
     local: &LocalAddress,
     to: &PeerService,
-    resumes: bool,
+    args: &ForwardArgs,
 ) -> Result<!, ApiError> {
+    let resumes = args.resume;
     let client = session.client()?.clone();
     super::warn_if_unknown(session, &to.peer).await;
     let connect_timeout = session.timeout.unwrap_or(CONNECT_TIMEOUT);
@@ -109,14 +113,16 @@ async fn forward(
         let at = socket.local_addr().map_or_default(|a| format!("udp:{a}"));
         announce(session.out, &at, to);
         let dialler = Dialer { preamble: Some(packets::PREAMBLE), ..dialler };
-        packets::forward(socket, dialler, connect_timeout).await
+        packets::forward(socket, dialler, connect_timeout, args.shared || is_public(&at)).await
     }
     let listener = LocalListener::bind(local).await?;
     raise_open_files();
     announce(session.out, &listener.place, to);
+    let is_shared = args.shared || is_public(&listener.place);
     let forwarding = Arc::new(Forwarder {
         dialler,
         resumes,
+        owners: (!is_shared).then(ForwardOwners::default),
         connect_timeout,
         out: session.out,
         next_id: AtomicU64::new(1),
@@ -125,8 +131,7 @@ async fn forward(
 }
 
 fn announce(out: Output, local: &str, to: &PeerService) {
-    let address = local.trim_start_matches("udp:").parse::<SocketAddr>();
-    if address.is_ok_and(|it| !it.ip().is_loopback()) {
+    if is_public(local) {
         out.advise(&format!("warning: anyone who can reach {local} can call {to} as this agent"));
     }
     let PeerService { peer, service } = to;

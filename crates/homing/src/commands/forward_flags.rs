@@ -61,9 +61,9 @@ impl ForwardFlags {
             }
         }
 
-        for ForwardRule { local, to } in &self.rules {
+        for ForwardRule { local, to, shared } in &self.rules {
             let (local, to, apply) = (local.to_string(), to.to_string(), apply.clone());
-            let request = SaveForward { local, to, from_flag: true, apply };
+            let request = SaveForward { local, to, shared: *shared, from_flag: true, apply };
             plan.include(client.save_forward(&request).await?.plan.unwrap_or_default());
         }
         Ok(plan)

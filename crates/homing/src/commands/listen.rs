@@ -50,6 +50,9 @@ pub(crate) struct ListenArgs {
     /// HOMING_PEER_NODE_ID, HOMING_PEER_ADDRESS, HOMING_PEER_NAME and HOMING_SERVICE
     #[arg(long, value_name = "CMD", conflicts_with = "to", value_parser = NonEmptyStringValueParser::new())]
     exec: Option<String>,
+    /// Give that command this variable of the shell, besides PATH, HOME and a few others; repeatable
+    #[arg(long, value_name = "NAME", requires = "exec", value_parser = set_variable)]
+    env: Vec<String>,
     /// Connect every stream to a local program: PORT, HOST:PORT, unix:/path, udp:PORT
     #[arg(long, value_name = "ADDRESS")]
     to: Option<LocalAddress>,
@@ -94,8 +97,16 @@ struct Server {
 enum Target {
     /// Standard input and output, available to the first stream only.
     Stdio(Arc<Semaphore>),
-    Exec(String),
+    /// A shell command, and the variables that it gets.
+    Exec(String, Vec<String>),
     To(LocalAddress),
+}
+
+fn set_variable(name: &str) -> Result<String, String> {
+    match std::env::var_os(name) {
+        Some(_) => Ok(name.to_owned()),
+        None => Err("no variable has that name; export it first".to_owned()),
+    }
 }
 
 pub(crate) async fn listen(session: &Session, args: &ListenArgs) -> Outcome {
@@ -136,12 +147,12 @@ async fn serve(session: &Session, args: &ListenArgs, stdio: Arc<Semaphore>) -> O
             .hint("omit --resume; UDP programs handle packet loss themselves"));
     }
     let target = match (&args.exec, &args.to) {
-        (Some(command), _) => Target::Exec(command.clone()),
+        (Some(command), _) => Target::Exec(command.clone(), args.env.clone()),
         (None, Some(place)) => Target::To(place.clone()),
         (None, None) => Target::Stdio(stdio),
     };
     let share = match target {
-        Target::Exec(_) => PROCESSES_PER_PEER_MAX,
+        Target::Exec(..) => PROCESSES_PER_PEER_MAX,
         _ => STREAMS_PER_PEER_MAX,
     };
     let (done, mut served) = mpsc::channel(1);
@@ -273,7 +284,7 @@ impl Server {
             none => {
                 let cause = match self.target {
                     Target::Stdio(_) => ResetCause::Busy,
-                    Target::Exec(_) => ResetCause::StartFailed,
+                    Target::Exec(..) => ResetCause::StartFailed,
                     Target::To(_) => ResetCause::TargetDown,
                 };
                 abort(&self.client, stream.id, cause).await;
@@ -324,7 +335,7 @@ impl Server {
     /// Creates the local end. Returns `None` if stdio is already in use.
     async fn end(&self, stream: &IncomingStream) -> Option<Result<End, ApiError>> {
         match &self.target {
-            Target::Exec(command) => Some(End::program(command, stream)),
+            Target::Exec(command, named) => Some(End::program(command, named, stream)),
             Target::To(place) => Some(crate::pipes::address::connect(place).await.map(End::Socket)),
             Target::Stdio(free) => {
                 free.try_acquire().ok()?.forget();

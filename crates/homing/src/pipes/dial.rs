@@ -57,11 +57,15 @@ impl Dialer {
     }
 
     /// Opens a stream for a socket that `forward` has accepted, retrying until `deadline`.
-    pub(crate) async fn socket_until(&self, deadline: Instant) -> Result<SocketStream, ApiError> {
+    pub(crate) async fn socket_until(
+        &self,
+        deadline: Instant,
+        is_shared: bool,
+    ) -> Result<SocketStream, ApiError> {
         let PeerService { peer, service } = &self.to;
         let once = |within: Duration| async move {
             let path = format!(
-                "{CONNECT}?peer={}&service={service}&timeout_ms={}&forward=true",
+                "{CONNECT}?peer={}&service={service}&timeout_ms={}&forward=true&shared={is_shared}",
                 percent_encode(peer),
                 within.as_millis()
             );
@@ -78,9 +82,10 @@ impl Dialer {
         listener: BorrowedFd<'_>,
         within: Duration,
         reports_all: bool,
+        is_shared: bool,
     ) -> Option<Reports> {
         let PeerService { peer, service } = &self.to;
-        let daemon = self.client.connect_listener(peer, service.as_str(), within);
+        let daemon = self.client.connect_listener(peer, service.as_str(), within, is_shared);
         Reports::start(daemon.await.ok()?, listener, reports_all).await.ok()
     }
 

@@ -5,9 +5,9 @@ use std::time::Duration;
 use homing_api::documents::IncomingStream;
 use homing_api::fleets::Membership;
 use homing_api::{ApiError, Code};
-use homing_home::config::variables::SECRETS;
 use homing_http::Stream;
 use homing_os::child::{Group, Program};
+use homing_os::env_file;
 use tokio::process::Command;
 
 use super::socket::Socket;
@@ -27,14 +27,21 @@ impl End {
     }
 
     /// Starts a shell command for an incoming stream, with the peer's identity in its environment.
-    pub(crate) fn program(command: &str, stream: &IncomingStream) -> Result<Self, ApiError> {
+    /// Of this process's variables it gets only the usual ones, and those that are `named`.
+    pub(crate) fn program(
+        command: &str,
+        named: &[String],
+        stream: &IncomingStream,
+    ) -> Result<Self, ApiError> {
+        let is_given =
+            |name: &String| env_file::BASE.contains(&name.as_str()) || named.contains(name);
         let fleet = Membership::environment(stream.fleets.first());
-        let environment = stream.peer.environment(&stream.service).into_iter().chain(fleet);
+
         let mut shell = Command::new("/bin/sh");
-        shell.args(["-c", command]).envs(environment);
-        for name in SECRETS {
-            shell.env_remove(name);
-        }
+        shell.args(["-c", command]).env_clear();
+        shell.envs(env_file::of_process().filter(|(name, _)| is_given(name)));
+        shell.envs(stream.peer.environment(&stream.service).into_iter().chain(fleet));
+
         Program::spawn(&mut shell)
             .map(|program| End::Program(Box::new(program)))
             .map_err(|e| ApiError::new(Code::Internal, format!("cannot start {command}: {e}")))

@@ -65,8 +65,14 @@ impl Queue {
 
 type Flows = Arc<Mutex<BTreeMap<SocketAddr, Arc<Queue>>>>;
 
-/// Forwards datagrams from `socket` forever, with one stream per client address.
-pub(crate) async fn forward(socket: UdpSocket, dialler: Dialer, timeout: Duration) -> ! {
+/// Forwards datagrams from `socket` forever, with one stream per client address. Unless it
+/// `is_shared`, only this user and root are served.
+pub(crate) async fn forward(
+    socket: UdpSocket,
+    dialler: Dialer,
+    timeout: Duration,
+    is_shared: bool,
+) -> ! {
     let socket = Arc::new(socket);
     let flows = Flows::default();
     let mut buffer = vec![0; DATAGRAM_BYTES_MAX];
@@ -82,8 +88,13 @@ pub(crate) async fn forward(socket: UdpSocket, dialler: Dialer, timeout: Duratio
             table.insert(from, queue.clone());
             let (dialler, socket, flows) = (dialler.clone(), socket.clone(), flows.clone());
             tokio::spawn(async move {
-                let opened = dialler.until(Instant::now() + timeout, is_transient).await;
-                match opened {
+                let opened = async {
+                    if !is_shared {
+                        homing_gateway::check_sender(from).await?;
+                    }
+                    dialler.until(Instant::now() + timeout, is_transient).await
+                };
+                match opened.await {
                     Ok(stream) => {
                         pump(stream, &queue, Program { socket: &socket, at: Some(from) }).await;
                     }

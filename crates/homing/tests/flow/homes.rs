@@ -211,8 +211,11 @@ fn queued_messages_are_read_back_with_what_their_name_and_tag_meant() {
     let outgoing = contents.stored.messages.outgoing;
     assert_eq!(outgoing.len(), 2);
 
-    let tags = ["store".parse().unwrap()];
-    let vault = Meaning::of_member(RESEARCH.parse().unwrap(), VAULT.parse().unwrap(), &tags);
+    let vault = Meaning {
+        fleets: vec![RESEARCH.parse().unwrap()],
+        tags: vec!["store".parse().unwrap()],
+        ..Meaning::of_peer(VAULT.parse().unwrap())
+    };
     let name = Addressee::Name("vault.research".parse().unwrap(), Some(vault));
     assert_eq!(outgoing[0].parcel.body, b"by name");
     assert_eq!(outgoing[0].placement, Placement::Movable(name));

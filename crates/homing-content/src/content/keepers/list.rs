@@ -67,7 +67,7 @@ impl Keepers {
         let member = &entry.membership;
         let held = member.name.as_ref().filter(|_| entry.holds_name);
         let is_in = |fleet: Option<Name>| fleet.is_none_or(|it| it == *member.fleet_name());
-        let described = Meaning::of_member(member.fleet(), member.node_id(), &member.tags);
+        let described = Meaning::of_member(member.fleet(), member.node_id(), member.role());
         self.names.iter().any(|text| {
             let is_named = match (tag_ref(text), peer_ref(text)) {
                 (Ok(Some(it)), _) => member.tags.contains(&it.tag) && is_in(it.fleet),

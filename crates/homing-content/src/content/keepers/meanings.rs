@@ -1,6 +1,6 @@
 //! Keeps each name and tag on a list of keepers with those whom its owner meant.
 //!
-//! A tag stays in its fleet. A name stays with its member, or passes to one with the same tags.
+//! A tag stays in its fleet. A name stays with its member, or passes to one in the same role.
 
 use std::collections::BTreeMap;
 use std::time::Duration;

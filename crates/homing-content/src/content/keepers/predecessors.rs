@@ -2,8 +2,11 @@
 //!
 //! A reference belongs to a key, so a replacement has none. It must not be told that nothing has
 //! been saved, or its job starts from nothing. A *predecessor* is another member whose last name
-//! in a fleet is the same, and which had one of the same tags. Relays forget members in time, so
+//! in a fleet is the same, and from whose role that name may pass. Relays forget members in time, so
 //! keepers remember names and tags too.
+//!
+//! An adoption retires the predecessor's reference. That host may boot again, and holds the name
+//! whenever its replacement is stopped, but it must not lead readers back to what it had saved.
 //!
 //! Nothing here gives access. A reference is taken over by fetching it, like any other reader.
 
@@ -14,7 +17,7 @@ use std::sync::Arc;
 
 use futures_util::future::join_all;
 use homing_api::{ApiError, Code, HOMING, words};
-use homing_core::io::{Holding, PeerRef, ReferenceKey, RosterEntry};
+use homing_core::io::{Holding, Meaning, PeerRef, ReferenceKey, RosterEntry};
 use homing_core::{Agent, Command};
 use homing_retry::CallLimit;
 use homing_streams::streams::Stream;
@@ -79,16 +82,19 @@ impl Content {
             candidates.extend(self.namesakes_and_removed(place).await);
         }
         candidates.remove(&own.node_id());
-        // One that has been renamed keeps its references for itself. One that has only gained a tag
-        // is still replaced with its first token.
-        let is_same = |(fleet, name, tags): &Claim| {
-            let shares_tag = tags.iter().any(|tag| own.tags.contains(tag));
-            *fleet == own.fleet() && name == held && (shares_tag || own.has_tags(tags))
-        };
+
+        // One that has been renamed keeps its references for itself.
+        let is_namesake = |(fleet, name, _): &Claim| *fleet == own.fleet() && name == held;
+        let heir = Meaning::of_member(own.fleet(), own.node_id(), own.role());
         let check = async |id: NodeId| {
             self.dialer.agent.ask_fleets(&PeerRef::NodeId(id)).await.ok()?;
-            let claims = self.last_claims(id).await;
-            claims.map_or(kept.contains(&id), |it| it.iter().any(is_same)).then_some(id)
+            let Some(claims) = self.last_claims(id).await else {
+                return kept.contains(&id).then_some(id);
+            };
+            let describe = move |agent: &Agent| agent.fleet_state().meanings_of(None, id);
+            let roles = self.dialer.agent.query(describe).await.ok()?;
+            let is_passed_on = roles.iter().any(|role| role.passes_to(&heir));
+            (is_passed_on && claims.iter().any(is_namesake)).then_some(id)
         };
         join_all(candidates.into_iter().map(check)).await.into_iter().flatten().collect()
     }
@@ -207,20 +213,55 @@ impl Content {
         })
     }
 
-    /// Lists the names that running keepers have of these predecessors, and this agent lacks.
+    /// Lists the names that running keepers have of these predecessors, and this agent lacks or has
+    /// lost to one of them.
     pub async fn legacy_names(self: &Arc<Self>, predecessors: &[NodeId]) -> Vec<String> {
         let recalls = join_all(predecessors.iter().map(|it| self.recall(*it, None))).await;
         let all: BTreeSet<_> =
             recalls.into_iter().flatten().flat_map(|it| it.lists.into_keys()).collect();
         let mut names = Vec::new();
         for name in all {
-            names.extend(self.known(self.me, &name).await.is_none().then_some(name));
+            if self.known(self.me, &name).await.is_none()
+                || self.adopter(self.me, &name).await.is_some()
+            {
+                names.push(name);
+            }
         }
         names
     }
 
     /// Finds the latest version of a name among predecessors, unless that has ended.
     pub async fn legacy(self: &Arc<Self>, predecessors: &[NodeId], name: &str) -> Option<Legacy> {
+        let mut found = self.look_up_all(predecessors, name).await;
+
+        // A host that was replaced may have saved something since, but that is a dead branch.
+        let all: Vec<_> = found.iter().map(|it| it.reference.clone()).collect();
+        found.retain(|it| !all.iter().any(|other| other.retires(&it.reference)));
+
+        let latest = found.into_iter().max_by_key(|it| it.reference.record.sequence)?;
+        let now = self.dialer.agent.now().wall;
+        (!latest.reference.is_withdrawn() && latest.reference.stands(now)).then_some(latest)
+    }
+
+    /// Finds the member that has last adopted one of `owner`'s references, and so retired it.
+    pub async fn adopter(self: &Arc<Self>, owner: NodeId, name: &str) -> Option<NodeId> {
+        let twins = move |agent: &Agent| agent.fleet_state().twins_of(owner);
+        let twins = self.dialer.agent.query(twins).await.ok()?;
+        let found = self.look_up_all(&twins, name).await;
+
+        let adoptions = found.into_iter().filter_map(|it| {
+            let binding = it.reference.binding.as_ref()?;
+            (binding.adopted == Some(true)).then_some((binding.sequence, it))
+        });
+        let (_, latest) = adoptions.max_by_key(|(sequence, _)| *sequence)?;
+
+        // An owner without such a reference is told to adopt it, so readers have to wait for that.
+        let own = self.look_up_all(&[owner], name).await.pop()?;
+        latest.reference.retires(&own.reference).then_some(latest.owner)
+    }
+
+    /// Gets what each of some members has saved under a name, from the network and their keepers.
+    async fn look_up_all(self: &Arc<Self>, owners: &[NodeId], name: &str) -> Vec<Legacy> {
         let look_up = async |owner: NodeId| {
             let key = ReferenceKey::Bound { owner, name: name.parse().ok()? };
             let lookup = Command::ResolveReference { key, timeout: RECALL_TIMEOUT };
@@ -230,10 +271,7 @@ impl Content {
             let keepers = keepers.filter(|it| it.check().is_ok());
             Some(Legacy { reference: self.known(owner, name).await?, owner, keepers })
         };
-        let found = join_all(predecessors.iter().copied().map(look_up)).await.into_iter().flatten();
-        let latest = found.max_by_key(|it| it.reference.record.sequence)?;
-        let now = self.dialer.agent.now().wall;
-        (!latest.reference.is_withdrawn() && latest.reference.stands(now)).then_some(latest)
+        join_all(owners.iter().copied().map(look_up)).await.into_iter().flatten().collect()
     }
 
     /// Gets a predecessor's content and its list of keepers for a reference of this agent.

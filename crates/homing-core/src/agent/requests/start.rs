@@ -182,6 +182,13 @@ impl Context<'_, Requests> {
         if let (true, PeerRef::Name(name)) = (pin && peer != self.me, peer_of(&command)) {
             self.emit(Change::Pin(name.clone(), peer));
         }
+        if let reference @ PeerRef::Name(name) = peer_of(&command)
+            && self.fleets.machine.fleet_of_short_name(name).is_none()
+            && let Some(full_name) = naming::member_name(self, reference, peer)
+        {
+            self.emit(Change::ShortNameUsed(full_name, peer));
+        }
+
         let access = self.access(self.now, peer).on_return();
         let began = start_of(&command, ends);
         let stage = match command {

@@ -498,7 +498,14 @@ fn references_are_renewed_and_stored_again_after_steps_of_the_wall_clock() {
     let keys = [("short", Some(secs(DAY))), ("lasting", None)].map(|(name, lifetime)| {
         let (name, value): (homing_types::ReferenceName, _) = (name.parse().unwrap(), "/a".into());
         let key = ReferenceKey::Bound { owner: id(1), name: name.clone() };
-        let publish = ReferenceCommand::Publish { name, value, lifetime, ttl: None, keepers: None };
+        let publish = ReferenceCommand::Publish {
+            name,
+            value,
+            lifetime,
+            ttl: None,
+            keepers: None,
+            adopts: None,
+        };
         world.command(1, Command::Reference(publish)).unwrap();
         key
     });

@@ -42,12 +42,20 @@ fn publish(value: &str, keepers: &[u8]) -> ReferenceCommand {
         lifetime: None,
         ttl: None,
         keepers: (!keepers.is_empty()).then(|| keepers.iter().map(|n| key(*n).node_id()).collect()),
+        adopts: None,
     }
 }
 
 fn publish_for(name: ReferenceName, hours: Option<u64>) -> ReferenceCommand {
     let lifetime = hours.map(|hours| Duration::from_millis(hours * HOUR));
-    ReferenceCommand::Publish { name, value: "/a".into(), lifetime, ttl: None, keepers: None }
+    ReferenceCommand::Publish {
+        name,
+        value: "/a".into(),
+        lifetime,
+        ttl: None,
+        keepers: None,
+        adopts: None,
+    }
 }
 
 fn trusted() -> PeerRole {
@@ -371,6 +379,7 @@ fn bounds_are_refused_and_change_nothing() {
         lifetime: Some(Duration::from_secs(lifetime)),
         ttl: None,
         keepers: None,
+        adopts: None,
     };
     for bad in [command("x", 3_600), command("/x", 1), command("/x", 400 * 86_400)] {
         assert_matches!(owner.command(at(0), bad), Err(Failure::Invalid(_)));
@@ -392,6 +401,7 @@ fn a_binding_of_another_owner_does_not_occupy_the_slot() {
         sequence: Seq(u64::MAX),
         issued: at(0).wall,
         withdrawn: None,
+        adopted: None,
     };
     let stolen = Reference { record: ours.record.clone(), binding: Some(claim.sign(&key(6))) };
     assert_ne!(Slot::reference(&stolen), Slot::reference(&ours));
@@ -462,6 +472,7 @@ fn a_stranger_s_binding_is_not_handed_out_for_an_ipns_name() {
         sequence: Seq(at(0).wall.0),
         issued: at(0).wall,
         withdrawn: None,
+        adopted: None,
     };
     let stolen = Reference { record: ours.record.clone(), binding: Some(claim.sign(&key(6))) };
     resolve(&mut reader, at(0), of(6));

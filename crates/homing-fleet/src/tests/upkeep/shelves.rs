@@ -59,6 +59,7 @@ impl Shelves {
             lifetime: None,
             ttl: None,
             keepers: None,
+            adopts: None,
         };
         publisher.command(now(), publish).unwrap();
         let reference = publisher.newest(&model_of(owner).slot()).unwrap();

@@ -13,6 +13,7 @@ use std::time::Duration;
 use homing_api::ApiError;
 use homing_api::peers::PeerSummary;
 use homing_core::session::limits;
+use homing_gateway::ForwardOwners;
 use homing_node::local_listener::LocalListener;
 use homing_streams::forward::{
     ACCEPT_BACKOFF, CONNECTIONS_MAX, Report, Reports, SharedListener, State,
@@ -59,6 +60,8 @@ struct ConnectionEnd {
 pub(super) struct Forwarder {
     pub(super) dialler: Dialer,
     pub(super) resumes: bool,
+    /// Set unless the forward also serves other users.
+    pub(super) owners: Option<ForwardOwners>,
     pub(super) connect_timeout: Duration,
     pub(super) out: Output,
     pub(super) next_id: AtomicU64,
@@ -98,7 +101,12 @@ impl Forwarder {
         let reports_all = self.out.format.is_json();
         loop {
             offer_due.notified().await;
-            let taken = self.dialler.hand_over_listener(socket, self.connect_timeout, reports_all);
+            let taken = self.dialler.hand_over_listener(
+                socket,
+                self.connect_timeout,
+                reports_all,
+                self.owners.is_none(),
+            );
             if let Some(reports) = taken.await {
                 return reports;
             }
@@ -128,9 +136,19 @@ impl Forwarder {
             let connection = self.begin(from);
             let forwarder = self.clone();
             tokio::spawn(async move {
-                forwarder.complete(connection, local).await;
+                match forwarder.admit(&local).await {
+                    Ok(()) => forwarder.complete(connection, local).await,
+                    Err(refusal) => forwarder.end(connection, ByteCounts::default(), Some(refusal)),
+                }
                 drop(place);
             });
+        }
+    }
+
+    async fn admit(&self, local: &Local) -> Result<(), ApiError> {
+        match (&self.owners, local) {
+            (Some(owners), Local::Tcp(connection)) => owners.check(connection).await,
+            _ => Ok(()),
         }
     }
 
@@ -223,7 +241,7 @@ impl Forwarder {
                 Err(error) => error,
             }
         } else {
-            match self.dialler.socket_until(deadline).await {
+            match self.dialler.socket_until(deadline, self.owners.is_none()).await {
                 Ok(stream) => {
                     connection.member = replica::behind(client, &to.peer, stream.id).await;
                     return hand_over(client, stream, socket).await;

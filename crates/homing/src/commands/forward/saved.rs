@@ -43,14 +43,15 @@ pub(super) async fn save(
     session: &Session,
     local: &LocalAddress,
     to: &PeerService,
-    flags: &PlanFlags,
+    args: &super::ForwardArgs,
 ) -> Outcome {
     let local = absolute(local);
     let save = async |apply| {
         let (local, to) = (local.clone(), to.to_string());
-        session.client()?.save_forward(&SaveForward { local, to, from_flag: false, apply }).await
+        let request = SaveForward { local, to, shared: args.shared, from_flag: false, apply };
+        session.client()?.save_forward(&request).await
     };
-    let Some(done) = flags.carry_out(session, save).await? else { return Ok(OK) };
+    let Some(done) = args.plan.carry_out(session, save).await? else { return Ok(OK) };
 
     let text =
         || format!("{} the daemon forwards {local} to {to}\n", session.out.mark(done.changed));
@@ -68,7 +69,10 @@ async fn list(session: &Session) -> Outcome {
             .column("LOCAL", |it| &it.local)
             .column("TO", |it| &it.to)
             .column("SOURCE", |it| it.source.as_str())
-            .notes(|it| it.error.as_ref().map(|error| format!("not listening: {error}")))
+            .notes(|it| match &it.error {
+                Some(error) => Some(format!("not listening: {error}")),
+                None => it.shared.then(|| "shared with other users and web pages".to_owned()),
+            })
             .render_or(&format!(
                 "no forward is saved; to add one: {HOMING} forward PORT PEER/SERVICE --save\n"
             ))

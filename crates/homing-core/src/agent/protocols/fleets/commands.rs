@@ -28,6 +28,10 @@ impl Context<'_, FleetState> {
             FleetCommand::Leave(fleet) => active.map(|()| machine.leave(fleet)),
             FleetCommand::Reclaim(fleet) => active.and_then(|()| machine.reclaim(now, fleet)),
             FleetCommand::Publish(notices) => active.and_then(|()| self.publish(notices)),
+            FleetCommand::ShowKey(fleet, proof) => {
+                machine.show_key(fleet, proof);
+                Ok(false)
+            }
             FleetCommand::PassOn(notices) => {
                 let passed = active.map(|()| machine.pass_on(now, notices));
                 self.emit(Change::LedgersCompared);

@@ -236,6 +236,10 @@ impl Part for Context<'_, FleetState> {
             Change::FindMember { request, reference, command, ends } => {
                 self.track_command(*request, reference, command, *ends)
             }
+            Change::ShortNameUsed(name, holder) => {
+                self.own().machine.remember_short_name(now, name, *holder)
+            }
+            Change::AliasRemoved(name) => self.own().machine.forget_short_name(name),
             Change::Finished { request, .. } => self.own().commands.remove(*request),
             Change::AccessChanged(member) => self.follow_names(*member),
             _ => {}
@@ -330,8 +334,12 @@ impl Protocol for Context<'_, FleetState> {
         } else if has_notices {
             self.note_news();
         }
+        let open_before = is_hello.then(|| Vec::from_iter(self.fleets.machine.open_to(now, peer)));
         self.own().machine.handle_message(now, peer, message);
-        if is_hello {
+        if let Some(open_before) = open_before {
+            if self.fleets.machine.open_to(now, peer).ne(open_before) {
+                self.emit(Change::PeerChanged(peer));
+            }
             self.review_soon(peer);
             if is_new && is_seed {
                 self.refresh_commands();
@@ -471,6 +479,9 @@ impl Context<'_, FleetState> {
 
     fn send_message(&mut self, to: NodeId, mut message: FleetMessage) {
         let Some(&(link, _)) = self.fleets.up.get(&to) else { return };
+        if !self.fleets.machine.may_send(self.now, to, &message) {
+            return;
+        }
         for listing in message.listings_mut() {
             let record = self
                 .newest_record(listing.member)

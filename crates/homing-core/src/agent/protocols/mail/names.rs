@@ -57,7 +57,7 @@ impl Context<'_, MailState> {
         self.pump();
     }
 
-    /// Returns whether the holder of a name has the tags that a message's recipient had, or has.
+    /// Returns whether the holder of a name is in the role that a message's recipient had, or has.
     fn may_inherit(&self, message: &Outgoing, holder: NodeId) -> bool {
         let Placement::Movable(Addressee::Name(name, saved)) = &message.placement else {
             return false;

@@ -49,6 +49,7 @@ impl Fleet {
             digest: self.ledger.digest(),
             administers: None,
             looks_after: None,
+            key_proof: None,
         };
         let introduction = FleetMessage::FleetHello(FleetHello {
             fleets: vec![summary],

@@ -59,7 +59,7 @@ fn members_keep_each_other_informed_without_a_relay_or_their_seed() {
     fleet.world.kill(DB);
     fleet.world.run_for(secs(20));
     fleet.ledger.sign(fleet.world.clock(3).wall, &fleet.signer, removal(WORKER)).unwrap();
-    fleet.command(3, FleetCommand::Publish(fleet.ledger.notices().cloned().collect())).unwrap();
+    fleet.administer(3);
     fleet.world.run_for(secs(1));
     assert!((3..8).all(|n| fleet.view(n).ledger.removals().count() == 1));
 }

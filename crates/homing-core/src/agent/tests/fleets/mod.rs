@@ -25,7 +25,7 @@ mod slow_relay;
 mod tickets;
 mod years;
 
-use homing_types::fleet::{Body, FleetError, FleetId, Invitation, Ledger, Token};
+use homing_types::fleet::{Body, FleetError, FleetId, Invitation, KeyProof, Ledger, Token};
 use homing_types::{IdentityKey, NodeId, Wall};
 
 use super::world::*;
@@ -84,9 +84,15 @@ impl Fleet {
 
     fn publish(&mut self, body: Body) {
         self.ledger.sign(self.world.clock(ADMIN).wall, &self.signer, body).unwrap();
-        self.command(ADMIN, FleetCommand::Publish(self.ledger.notices().cloned().collect()))
-            .unwrap();
+        self.administer(ADMIN);
         self.world.run_for(millis(200));
+    }
+
+    /// Does what the shell does on a machine with the fleet key, at each start and each change.
+    fn administer(&mut self, n: u8) {
+        let proof = KeyProof::sign(self.world.clock(n).wall, self.ledger.id(), &self.signer, id(n));
+        self.command(n, FleetCommand::ShowKey(self.ledger.id(), proof)).unwrap();
+        self.command(n, FleetCommand::Publish(self.ledger.notices().cloned().collect())).unwrap();
     }
 
     fn set_policy(&mut self, json: &str) {

@@ -38,15 +38,74 @@ fn neither_outsiders_nor_other_tags_take_a_name() {
 }
 
 #[test]
-fn a_tag_or_a_reservation_beats_an_earlier_claim() {
+fn only_a_reservation_beats_an_earlier_claim() {
     let (mut fleet, db, worker) = Fleet::new(member);
     fleet.add(3, "db-1", &worker);
     fleet.add(4, "db-1", &db);
-    assert_eq!(fleet.connect(WORKER, "db-1", "ping"), Ok(id(4)));
+    assert_eq!(fleet.connect(WORKER, "db-1", "ping"), Ok(id(3)));
     fleet.add(5, "vault", &worker);
     let reserved = fleet.invite("db", |invitation| invitation.names = "vault".parse().ok());
     fleet.add(6, "vault", &reserved);
     assert_eq!(fleet.connect(WORKER, "vault", "ping"), Ok(id(6)));
+}
+
+#[test]
+fn members_without_tags_share_a_name_only_within_one_invitation() {
+    let (mut fleet, ..) = Fleet::new(member);
+    let [own, guest] = [(); 2].map(|()| fleet.invite("none", |it| it.tags.clear()));
+    fleet.add(3, "builder", &own);
+    fleet.add(4, "builder", &guest);
+    assert_eq!(fleet.connect(WORKER, "builder", "ping"), Ok(id(3)));
+
+    fleet.add(5, "builder", &own);
+    assert_eq!(fleet.connect(WORKER, "builder", "ping"), Ok(id(5)));
+}
+
+#[test]
+fn a_name_stays_with_its_role_when_its_holder_has_gone() {
+    const GUEST: u8 = 3;
+    let endings: [fn(&mut Fleet); 3] = [
+        |fleet| drop(fleet.command(WORKER, FleetCommand::Leave(fleet.ledger.id())).unwrap()),
+        |fleet| fleet.publish(Body::Removal { members: vec![id(WORKER)] }),
+        |fleet| fleet.start(WORKER, "worker-2"),
+    ];
+    for end in endings {
+        // The database has never met the first holder, and the relay has only its store.
+        let (mut fleet, _, worker) = Fleet::new(member);
+        fleet.set_policy(&POLICY.replace("tag:worker", "worker-1"));
+        end(&mut fleet);
+        fleet.world.run_for(secs(2));
+        fleet.restart_relay();
+        fleet.world.run_for(secs(30));
+
+        let guest = fleet.invite("guest", |_| {});
+        fleet.add(GUEST, "worker-1", &guest);
+        assert_eq!(fleet.view(GUEST).name_holder, Some(id(WORKER)));
+        assert_eq!(fleet.connect(GUEST, "postgres", "ping"), Ok(id(DB)));
+        assert!(!fleet.authorizes(DB, GUEST, "5432"));
+        assert!(fleet.connect(DB, "worker-1.research", "ping").is_err());
+
+        fleet.add(4, "worker-1", &worker);
+        fleet.open_stream(4);
+    }
+}
+
+#[test]
+fn only_insiders_hear_of_new_members() {
+    const STRANGER: u8 = 4;
+    let (mut fleet, db, _) = Fleet::new(relayed);
+    fleet.start(STRANGER, "stranger");
+    fleet.publish(Body::Removal { members: vec![id(WORKER)] });
+    fleet.add(3, "merger", &db);
+    fleet.world.run_for(secs(120));
+
+    let lists_it =
+        |entries: Vec<RosterEntry>| entries.iter().any(|it| it.membership.node_id() == id(3));
+    assert!(lists_it(fleet.roster(ADMIN)) && lists_it(fleet.roster(DB)));
+    assert!(!lists_it(fleet.roster(WORKER)));
+
+    let has_record = |n| fleet.world.agent(n).gossiped(&id(3)).is_some();
+    assert!(has_record(ADMIN) && !has_record(WORKER) && !has_record(STRANGER));
 }
 
 #[test]

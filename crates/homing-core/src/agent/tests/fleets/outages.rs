@@ -92,7 +92,7 @@ impl Fleet {
 
     fn publish_at(&mut self, n: u8, body: Body) {
         self.ledger.sign(self.world.clock(n).wall, &self.signer, body).unwrap();
-        self.command(n, FleetCommand::Publish(self.ledger.notices().cloned().collect())).unwrap();
+        self.administer(n);
         self.world.run_for(secs(1));
     }
 

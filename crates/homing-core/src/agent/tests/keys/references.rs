@@ -18,7 +18,14 @@ fn publish(world: &mut World, n: u8, name: &str, value: &str) {
     run(
         world,
         n,
-        ReferenceCommand::Publish { name, value, lifetime: None, ttl: None, keepers: None },
+        ReferenceCommand::Publish {
+            name,
+            value,
+            lifetime: None,
+            ttl: None,
+            keepers: None,
+            adopts: None,
+        },
     );
 }
 
