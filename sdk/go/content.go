@@ -20,13 +20,20 @@ func (c *Client) Content(ctx context.Context) (ContentList, error) {
 	return get[ContentList](ctx, c, "/v1/content")
 }
 
+// Consent allows an operation to do what it would otherwise refuse with would_undo.
+type Consent int
+
+// DeleteLastCopy is the consent to delete what may be the last copy of a reference's content.
+const DeleteLastCopy Consent = 1
+
 // RemoveContent deletes stored content.
-func (c *Client) RemoveContent(ctx context.Context, cid string) (Done, error) {
-	return post[Done](ctx, c, "/v1/content/rm", RemoveContentRequest{CID: cid})
+func (c *Client) RemoveContent(ctx context.Context, cid string, consent ...Consent) (Done, error) {
+	request := RemoveContentRequest{CID: cid, Force: len(consent) > 0}
+	return post[Done](ctx, c, "/v1/content/rm", request)
 }
 
 // PublishContent stores a file or folder as the next version of a reference, calling progress along
-// the way unless it is nil. With Wait, the version is published only once its keepers have it.
+// the way unless it is nil. Without NoWait, the version is published only once its keepers have it.
 func (c *Client) PublishContent(
 	ctx context.Context, request PublishContent, progress func(PublishProgress),
 ) (Reference, error) {

@@ -40,13 +40,15 @@ func (c *Client) RenewReference(ctx context.Context, name string) (Reference, er
 }
 
 // WithdrawReference withdraws a reference permanently.
-func (c *Client) WithdrawReference(ctx context.Context, name string) (Reference, error) {
-	return post[Reference](ctx, c, "/v1/references/withdraw", ReferenceRequest{Name: name})
+func (c *Client) WithdrawReference(ctx context.Context, name string, consent ...Consent) (Reference, error) {
+	request := WithdrawRequest{Name: name, Force: len(consent) > 0}
+	return post[Reference](ctx, c, "/v1/references/withdraw", request)
 }
 
 // KeepReference starts or stops announcing another agent's reference.
-func (c *Client) KeepReference(ctx context.Context, reference string, keep bool) (Done, error) {
-	return post[Done](ctx, c, "/v1/references/keep", KeepReference{Reference: reference, Keep: keep})
+func (c *Client) KeepReference(ctx context.Context, reference string, keep bool, consent ...Consent) (Done, error) {
+	request := KeepReference{Reference: reference, Keep: keep, Force: len(consent) > 0}
+	return post[Done](ctx, c, "/v1/references/keep", request)
 }
 
 // TakeReference imports and announces a reference that was signed elsewhere, given in base64.

@@ -75,6 +75,9 @@ pub struct Call {
     /// The code of the server's JSON-RPC error, or its gRPC status.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub rpc_code: Option<i64>,
+    /// Whether other callers' tasks were taken out of the answer.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub tasks_removed: bool,
     /// The grant or rule that decided, such as `research rule 3`.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub rule: Option<String>,
@@ -144,6 +147,7 @@ impl Call {
             outcome: CallOutcome::Ok,
             error: None,
             rpc_code: None,
+            tasks_removed: false,
             rule: None,
             received_bytes: 0,
             sent_bytes: 0,

@@ -1,10 +1,11 @@
-//! The typed client: HTTP/1.1 over the daemon's Unix socket, one connection per request.
+//! The typed client: HTTP/1.1 over the daemon's Unix socket, by default one connection per request.
 //!
 //! Every method fails with an [`ApiError`]: either the daemon's own, or `daemon_not_running`,
 //! `version_incompatible`, `timeout` or `internal` for a transport failure.
 
 mod calls;
 mod content;
+mod kept;
 mod rows;
 mod tools;
 mod upgrade;
@@ -42,6 +43,7 @@ pub struct Client {
     socket: PathBuf,
     daemon_version: std::sync::Arc<std::sync::OnceLock<String>>,
     awaits_evidence: bool,
+    kept: Option<std::sync::Arc<kept::KeptConnections>>,
 }
 
 /// A raw response, for `homing api`.
@@ -79,6 +81,7 @@ impl Client {
             socket: socket.into(),
             daemon_version: std::sync::Arc::default(),
             awaits_evidence: false,
+            kept: None,
         }
     }
 
@@ -87,6 +90,12 @@ impl Client {
     #[must_use]
     pub fn await_evidence(self, awaits_evidence: bool) -> Self {
         Self { awaits_evidence, ..self }
+    }
+
+    /// Makes it use a connection again, which suits a command that runs long and makes many requests.
+    #[must_use]
+    pub fn keep_connections(self) -> Self {
+        Self { kept: Some(std::sync::Arc::default()), ..self }
     }
 
     /// Returns the path of the daemon's socket.
@@ -172,13 +181,41 @@ impl Client {
             .header(HOST, "homing")
             .body(Full::new(Bytes::from(body)))
             .map_err(|e| ApiError::new(Code::Usage, format!("the request is malformed: {e}")))?;
-        let mut sender = self.connect_daemon().await?;
         let response = tokio::select! { biased;
-            response = sender.send_request(request) => response.map_err(|e| hung_up(&e))?,
+            response = self.transmit(request) => response?,
             () = self.until_silent() => return Err(self.is_stuck()),
         };
         self.check_version(&response)?;
         Ok(response)
+    }
+
+    async fn transmit(
+        &self,
+        mut request: Request<Full<Bytes>>,
+    ) -> Result<Response<Incoming>, ApiError> {
+        loop {
+            let kept = self.kept.as_ref().and_then(|kept| kept.take());
+            let was_kept = kept.is_some();
+            let mut sender = match kept {
+                Some(sender) => sender,
+                None => self.connect_daemon().await?,
+            };
+
+            let mut failure = match sender.try_send_request(request).await {
+                Ok(response) => {
+                    if let Some(kept) = &self.kept {
+                        kept.put(sender);
+                    }
+                    return Ok(response);
+                }
+                Err(failure) => failure,
+            };
+            // The daemon has closed the connection before any of the request was written.
+            request = failure
+                .take_message()
+                .filter(|_| was_kept)
+                .ok_or_else(|| hung_up(failure.error()))?;
+        }
     }
 
     /// Boxed, so that hyper's connection is compiled here and not in the unoptimised command line,

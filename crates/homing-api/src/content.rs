@@ -39,13 +39,16 @@ pub struct ContentList {
 }
 
 /// The request body of `POST /v1/content/rm`.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[cfg_attr(test, derive(schemars::JsonSchema))]
 #[serde(deny_unknown_fields)]
 pub struct RemoveContentRequest {
     /// The content identifier.
     #[cfg_attr(test, schemars(with = "String"))]
     pub cid: ContentId,
+    /// Whether and how it is carried out.
+    #[serde(flatten)]
+    pub apply: crate::Apply,
 }
 
 /// The `progress` event of a fetch.
@@ -92,12 +95,32 @@ pub struct PublishContent {
     /// How many members of each tag must have a copy; without it, two do if they can.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub copies: Option<u32>,
-    /// Whether to sign the version, and to respond, only once the keepers have it on disk.
+    /// Whether to fail if the reference has no keepers. If it has any, the version is signed only once
+    /// they have it on disk.
     #[serde(default, skip_serializing_if = "Not::not")]
     pub wait: bool,
+    /// Whether to publish at once, before the keepers have their copies.
+    #[serde(default, skip_serializing_if = "Not::not")]
+    pub no_wait: bool,
+    /// Whether a folder without files may replace an earlier version.
+    #[serde(default, skip_serializing_if = "Not::not")]
+    pub force: bool,
     /// The names, paths or patterns to leave out of a folder, such as `.git` or `*.log`.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub exclude: Vec<String>,
+}
+
+impl PublishContent {
+    /// Returns the refusal of a folder without files, which would replace an earlier version.
+    #[must_use]
+    pub fn empty_folder(name: &str, path: &str) -> crate::ApiError {
+        crate::ApiError::new(
+            crate::Code::WouldUndo,
+            format!("{name} was not published, because {path} has no files"),
+        )
+        .why("each reader's next fetch would delete the files of the present version")
+        .hint("check that its volume is mounted; or consent with --yes (in the API: force)")
+    }
 }
 
 /// The `progress` event of a publication.

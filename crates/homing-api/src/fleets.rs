@@ -23,6 +23,21 @@ pub struct FleetList {
     pub fleets: Vec<Fleet>,
 }
 
+/// The query of `GET /v1/fleets`.
+#[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
+#[serde(deny_unknown_fields)]
+pub struct FleetQuery {
+    /// Whether to leave the members uncounted, so that no relay is asked.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub brief: bool,
+}
+
+impl FleetQuery {
+    /// Asks only for what the agent knows itself.
+    pub const BRIEF: Self = Self { brief: true };
+}
+
 /// A fleet and this agent's status in it.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 #[cfg_attr(test, derive(schemars::JsonSchema))]

@@ -43,6 +43,8 @@ pub enum BodyKind {
     File,
     /// An event published to a topic.
     Event,
+    /// Stands for events of a topic that were lost; `missed` says how many.
+    Gap,
 }
 
 impl BodyKind {
@@ -54,6 +56,7 @@ impl BodyKind {
             Self::Json => "json",
             Self::File => "file",
             Self::Event => "event",
+            Self::Gap => "gap",
         }
     }
 }
@@ -145,6 +148,9 @@ pub struct OutboxList {
     pub schema: Schema<OutboxList>,
     /// The messages.
     pub messages: Vec<OutboxMessage>,
+    /// The messages that expired or were given up. Each stays until it is cancelled.
+    #[serde(default)]
+    pub failed: Vec<OutboxMessage>,
 }
 
 /// A file that was fetched.
@@ -223,6 +229,9 @@ pub struct KeepRequest {
     pub topic: Topic,
     /// Whether events published while the subscriber is offline are delivered later.
     pub keep: bool,
+    /// The peer whose subscription to this agent's events ends, in place of this agent's own.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub subscriber: Option<String>,
 }
 
 /// A subscription to a topic.

@@ -18,6 +18,7 @@ use crate::documents::{
     Done, Exposed, ExtendedInvitation, FleetChange, FleetOffer, Invited, JoinedFleet, NewShare,
     Shares, TrustChange,
 };
+use crate::references::Reference;
 use crate::schema::{Schema, described};
 use crate::{ApiError, Code, words};
 
@@ -36,7 +37,7 @@ pub struct Apply {
     /// with `stale_sequence`.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub basis: Option<String>,
-    /// Whether to consent to what the plan `undoes`. Otherwise that fails with `would_undo`.
+    /// Whether to consent to what the plan `undoes` or `deletes`. Otherwise that fails with `would_undo`.
     #[serde(skip_serializing_if = "Not::not")]
     pub force: bool,
 }
@@ -66,6 +67,9 @@ pub struct Plan {
     pub cuts: Vec<String>,
     /// The earlier changes that it takes back, which needs `force`.
     pub undoes: Vec<String>,
+    /// The data of which it may delete the last copy, which needs `force` too.
+    #[serde(default)]
+    pub deletes: Vec<String>,
     /// Likely mistakes and side effects.
     pub warnings: Vec<String>,
     /// Limits of the change's effect.
@@ -106,6 +110,7 @@ impl Plan {
         self.losses.extend(other.losses);
         self.cuts.extend(other.cuts);
         self.undoes.extend(other.undoes);
+        self.deletes.extend(other.deletes);
         self.warnings.extend(other.warnings);
         self.notes.extend(other.notes);
     }
@@ -113,7 +118,7 @@ impl Plan {
     /// Lists what is cut or undone, and the warnings, for a place that has only one list.
     #[must_use]
     pub fn cautions(&self) -> Vec<String> {
-        [&self.cuts[..], &self.undoes, &self.warnings].concat()
+        [&self.cuts[..], &self.undoes, &self.deletes, &self.warnings].concat()
     }
 
     /// Decides whether the operation goes on, which it does unless this is a dry run.
@@ -137,6 +142,14 @@ impl Plan {
             return Err(ApiError::new(Code::WouldUndo, "this would undo an earlier change")
                 .why(listed(&self.undoes))
                 .hint("start from the present state; or consent with --yes (in the API: force)"));
+        }
+        if !self.deletes.is_empty() && !apply.force {
+            return Err(ApiError::new(
+                Code::WouldUndo,
+                "this may delete the last copy of some data",
+            )
+            .why(listed(&self.deletes))
+            .hint("fetch what you still need; then consent with --yes (in the API: force)"));
         }
         Ok(true)
     }
@@ -177,6 +190,7 @@ planned!(
     Invited,
     JoinedFleet,
     NewShare,
+    Reference,
     Shares,
     TrustChange
 );

@@ -28,9 +28,24 @@ pub struct PublishReference {
     /// The agents and tags that keep the reference and its content; `None` keeps the previous list.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub keepers: Option<Vec<String>>,
+    /// Whether to publish at once, before the keepers have their copies.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub no_wait: bool,
 }
 
-/// The request body of `POST /v1/references/renew` and `…/withdraw`.
+/// The request body of `POST /v1/references/withdraw`.
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
+#[serde(deny_unknown_fields)]
+pub struct WithdrawRequest {
+    /// The name of a reference of this agent.
+    pub name: String,
+    /// Whether and how it is carried out.
+    #[serde(flatten)]
+    pub apply: crate::Apply,
+}
+
+/// The request body of `POST /v1/references/renew`.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[cfg_attr(test, derive(schemars::JsonSchema))]
 #[serde(deny_unknown_fields)]
@@ -60,6 +75,9 @@ pub struct KeepReference {
     pub reference: String,
     /// Whether to keep announcing the reference.
     pub keep: bool,
+    /// Whether and how it is carried out.
+    #[serde(flatten)]
+    pub apply: crate::Apply,
 }
 
 /// The request body of `POST /v1/references/take`.
@@ -89,7 +107,7 @@ pub enum ReferenceState {
     Expired,
     /// The owner has withdrawn the reference.
     Withdrawn,
-    /// The reference is kept for another agent, but it or its content has not been found yet.
+    /// Its content is neither here nor at a keeper, or a kept reference has not been found yet.
     Unknown,
 }
 
@@ -148,6 +166,9 @@ pub struct Reference {
     pub replicas_asked: Option<u64>,
     /// When the reference is next re-signed or announced.
     pub next: Option<Stamp>,
+    /// What a withdrawal does, or would do in a dry run.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub plan: Option<crate::Plan>,
 }
 
 impl Reference {

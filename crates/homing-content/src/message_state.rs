@@ -1,7 +1,7 @@
 //! Distributes incoming messages, delivery outcomes and file progress to API clients.
 //!
-//! This state is in memory only. A follower that lags rereads the inbox, so it can only miss events
-//! of non-persistent subscriptions.
+//! This state is in memory only. A follower that lags rereads the inbox. For the events that are not
+//! stored there, it gets a gap.
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::sync::Arc;
@@ -9,7 +9,7 @@ use std::time::Duration;
 
 use homing_api::ApiError;
 use homing_control::agent::AgentHandle;
-use homing_core::io::{Incoming, MessageCommand, MessageEvent};
+use homing_core::io::{Envelope, Incoming, MessageCommand, MessageEvent, MessageKind};
 use homing_core::messages::wire::file_offer;
 use homing_core::writes::Subject;
 use homing_core::{Agent, Command};
@@ -28,6 +28,9 @@ const OUTCOMES_MAX: usize = 256;
 const SHOWN_MAX: usize = 32_768;
 /// How often a follower of one sender checks who has that name now. It asks nobody else.
 const HOLDER_CHECK: Duration = Duration::from_secs(1);
+
+/// Numbers of events, by topic and publisher.
+type EventCounts = BTreeMap<(Topic, NodeId), u64>;
 
 /// How the delivery of a sent message ended.
 #[derive(Clone, Copy, Debug)]
@@ -61,6 +64,8 @@ struct State {
     fetched: BTreeMap<MessageId, u64>,
     /// How many followers each topic has, by the publisher that they have named.
     followers: BTreeMap<(Topic, Option<NodeId>), usize>,
+    /// How many events have been announced.
+    announced: EventCounts,
     /// Inbox follower counts by sender filter; `None` matches all senders.
     readers: BTreeMap<Option<NodeId>, usize>,
     /// Files requested in this run, which are downloaded regardless of size.
@@ -95,6 +100,11 @@ impl MessageState {
         match event {
             // Sending fails if there are no followers.
             MessageEvent::Arrived(message) => {
+                let mut state = self.state();
+                if let Some(topic) = &message.parcel.topic {
+                    *state.announced.entry((topic.clone(), message.from)).or_default() +=
+                        events_in(message);
+                }
                 drop(self.arrivals.send(Arc::new((**message).clone())));
             }
             MessageEvent::Offered { .. } => self.offered.notify_one(),
@@ -102,6 +112,12 @@ impl MessageState {
             MessageEvent::Failed { to, id, why, .. } => self.settle(*to, *id, Some(why)),
             MessageEvent::Refused { .. } => {}
         }
+    }
+
+    /// Returns the arrivals from now on, and the count of the events before them.
+    fn subscribe(&self) -> (broadcast::Receiver<Arc<Incoming>>, EventCounts) {
+        let state = self.state();
+        (self.arrivals.subscribe(), state.announced.clone())
     }
 
     fn settle(&self, to: NodeId, id: MessageId, failed: Option<&'static str>) {
@@ -156,6 +172,11 @@ impl MessageState {
     }
 }
 
+/// Returns how many events an event or a gap stands for.
+fn events_in(message: &Incoming) -> u64 {
+    message.parcel.missed().unwrap_or(1)
+}
+
 /// Selects messages of the inbox by sender and topic.
 #[derive(Clone, Debug, Default)]
 pub struct InboxFilter {
@@ -193,6 +214,8 @@ pub struct Follower {
     /// What the user calls the sender in the filter. A member's name can pass to another agent.
     sender: Option<String>,
     arrivals: broadcast::Receiver<Arc<Incoming>>,
+    /// How many of the announced events it has had from `arrivals`, or that came before it.
+    passed: EventCounts,
     ready: VecDeque<Incoming>,
     shown: BTreeSet<u64>,
     listening: Option<TopicGuard>,
@@ -207,11 +230,13 @@ impl Follower {
         filter: InboxFilter,
         sender: Option<&str>,
     ) -> Result<Self, ApiError> {
+        let (arrivals, passed) = message_state.subscribe();
         let mut follower = Self {
             message_state: message_state.clone(),
             filter,
             sender: sender.map(str::to_owned),
-            arrivals: message_state.arrivals.subscribe(),
+            arrivals,
+            passed,
             ready: VecDeque::new(),
             shown: BTreeSet::new(),
             listening: None,
@@ -258,6 +283,10 @@ impl Follower {
             };
             match arrived {
                 Ok(message) => {
+                    if let Some(topic) = &message.parcel.topic {
+                        *self.passed.entry((topic.clone(), message.from)).or_default() +=
+                            events_in(&message);
+                    }
                     if self.filter.from != Some(message.from) {
                         self.follow_name().await.ok()?;
                     }
@@ -265,13 +294,40 @@ impl Follower {
                         self.ready.push_back((*message).clone());
                     }
                 }
-                Err(RecvError::Lagged(_)) => self.read_inbox().await.ok()?,
+                Err(RecvError::Lagged(_)) => self.catch_up().await.ok()?,
                 Err(RecvError::Closed) => return None,
             }
             if self.shown.len() > SHOWN_MAX {
                 self.read_inbox().await.ok()?;
             }
         }
+    }
+
+    /// Skips to the present, after the reader has fallen too far behind.
+    async fn catch_up(&mut self) -> Result<(), ApiError> {
+        let (arrivals, announced) = self.message_state.subscribe();
+        self.arrivals = arrivals;
+        let passed = std::mem::replace(&mut self.passed, announced.clone());
+
+        // What a kept subscription has missed is in the inbox.
+        let subscriptions = self.message_state.agent.query(Agent::subscriptions).await?;
+        let is_kept = |topic: &Topic| subscriptions.iter().any(|it| it.keep && it.topic == *topic);
+        let now = self.message_state.agent.now().wall;
+        for (key, count) in announced {
+            let missed = count.saturating_sub(passed.get(&key).copied().unwrap_or(0));
+            let (topic, from) = key;
+            if missed == 0 || is_kept(&topic) {
+                continue;
+            }
+            let (id, body) = (MessageId([0; 16]), missed.to_string().into_bytes());
+            let parcel =
+                Envelope { id, created: now, kind: MessageKind::Gap, topic: Some(topic), body };
+            let gap = Incoming { number: 0, from, parcel, received: now, file: None };
+            if self.filter.matches(&gap) {
+                self.ready.push_back(gap);
+            }
+        }
+        self.read_inbox().await
     }
 
     async fn read_inbox(&mut self) -> Result<(), ApiError> {

@@ -82,7 +82,7 @@ macro_rules! implement_daemon {
                 }
 
                 async fn fleets(&self) -> Result<FleetList, ApiError> {
-                    Self::fleets(self).await
+                    Self::fleets(self, &homing_api::documents::FleetQuery::default()).await
                 }
 
                 async fn export_fleets(&self) -> Result<FleetLedgers, ApiError> {

@@ -23,3 +23,4 @@ pub use self::abridge::{Abridger, Piece};
 pub use self::grpc::is_a2a_grpc;
 pub use self::output::{Format, Output};
 pub use self::screen::{Asked, Caller, Kind, Owner, Screen, Unreadable, folded};
+pub use self::url::words_of_path;

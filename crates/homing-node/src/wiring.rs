@@ -197,7 +197,7 @@ impl Resources {
             tool_clients: homing_mcp_client::RemoteClients::new(&tool_calls),
             tool_calls,
             planner: crate::planner::Planner::new(self.program),
-            found_cards: std::sync::OnceLock::new(),
+            search_index: crate::operations::SearchIndex::default(),
             pointers: Pointers::start(
                 config.public.clone(),
                 &agent,

@@ -2,6 +2,7 @@
 
 use std::io::{self, Write};
 use std::path::Path;
+use std::sync::atomic::{AtomicU64, Ordering};
 
 pub use homing_api::words::bytes as size_text;
 use homing_api::{ApiError, Code};
@@ -55,6 +56,45 @@ pub fn check_space(path: &Path, bytes: u64) -> Result<(), String> {
             size_text(disk.reserve_bytes)
         )),
         _ => Ok(()),
+    }
+}
+
+/// The bytes that all [`Reservation`]s of this process have yet to write.
+static RESERVED_BYTES: AtomicU64 = AtomicU64::new(0);
+
+/// Room for bytes that have not been written yet, so that parallel writers do not count on the same.
+#[derive(Debug, Default)]
+pub struct Reservation(u64);
+
+impl Reservation {
+    /// Reserves room at `path`.
+    ///
+    /// # Errors
+    /// As for [`check_space`], where the other reservations count as needed too.
+    pub fn new(path: &Path, bytes: u64) -> Result<Self, String> {
+        let others = RESERVED_BYTES.fetch_add(bytes, Ordering::SeqCst);
+        let reservation = Self(bytes);
+        check_space(path, others + bytes)?;
+        Ok(reservation)
+    }
+
+    /// Returns how much of it is left.
+    #[must_use]
+    pub fn bytes(&self) -> u64 {
+        self.0
+    }
+
+    /// Gives up the room for bytes that have been written, or never will be.
+    pub fn spend(&mut self, bytes: u64) {
+        let bytes = bytes.min(self.0);
+        self.0 -= bytes;
+        RESERVED_BYTES.fetch_sub(bytes, Ordering::SeqCst);
+    }
+}
+
+impl Drop for Reservation {
+    fn drop(&mut self) {
+        self.spend(self.0);
     }
 }
 

@@ -12,7 +12,7 @@ use crate::listing::services::Denied;
 use crate::listing::{Listing, PRIVATE_TAG, fleet_tag};
 
 /// One valid membership.
-#[derive(Clone, Debug)]
+#[derive(Clone, Debug, PartialEq)]
 pub struct Member {
     /// The fleet's ID.
     pub fleet: FleetId,

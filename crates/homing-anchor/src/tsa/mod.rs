@@ -7,6 +7,7 @@
 //! The authority stores nothing; tokens are kept in the journal and in proof bundles. Revocation
 //! checks and token renewal are not implemented.
 
+mod ecdsa;
 mod parse;
 mod token;
 

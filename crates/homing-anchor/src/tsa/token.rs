@@ -19,6 +19,7 @@ use x509_cert::Certificate;
 use x509_cert::ext::pkix::ExtendedKeyUsage;
 
 use super::checkpoint_body;
+use super::ecdsa::WithSha512;
 use super::parse::{ID_CT_TST_INFO, Token};
 use crate::{EvidenceError, Point, VerifiedAnchor};
 
@@ -36,6 +37,8 @@ static SIGNATURES: &[&dyn SignatureVerificationAlgorithm] = &[
     webpki::ring::ECDSA_P256_SHA384,
     webpki::ring::ECDSA_P384_SHA256,
     webpki::ring::ECDSA_P384_SHA384,
+    &WithSha512::P256,
+    &WithSha512::P384,
     webpki::ring::ED25519,
     webpki::ring::RSA_PKCS1_2048_8192_SHA256,
     webpki::ring::RSA_PKCS1_2048_8192_SHA384,
@@ -90,7 +93,7 @@ pub fn verify(
     }
     let der = named_certificate(&token.signer, &token.certificates)?;
     let certificate = Certificate::from_der(der).map_err(format)?;
-    check_algorithm(&token.signer, &certificate)?;
+    check_algorithm(&certificate)?;
     check_signature(&token.signer, der, &token.content)?;
     let trusted = !authorities.is_empty();
     if trusted {
@@ -118,7 +121,7 @@ pub(super) fn check_nonce(token: &[u8], nonce: &[u8]) -> Result<(), EvidenceErro
 }
 
 /// Distinguishes an unsupported algorithm from an invalid signature.
-fn check_algorithm(signer: &SignerInfo, certificate: &Certificate) -> Result<(), EvidenceError> {
+fn check_algorithm(certificate: &Certificate) -> Result<(), EvidenceError> {
     let key = &certificate.tbs_certificate.subject_public_key_info;
     let curve =
         key.algorithm.parameters.as_ref().and_then(|p| p.decode_as::<ObjectIdentifier>().ok());
@@ -127,7 +130,6 @@ fn check_algorithm(signer: &SignerInfo, certificate: &Certificate) -> Result<(),
             "RSA below 2048 bits".into()
         }
         (ID_EC_PUBLIC_KEY, Some(SECP_521_R_1)) => "ECDSA P-521".into(),
-        (ID_EC_PUBLIC_KEY, _) if signer.digest_alg.oid == ID_SHA_512 => "ECDSA with SHA-512".into(),
         (RSA_ENCRYPTION | ID_ED_25519, _) | (_, Some(SECP_256_R_1 | SECP_384_R_1)) => return Ok(()),
         (other, _) => curve.unwrap_or(other).to_string(),
     }))

@@ -27,7 +27,7 @@ fn journal(authority: &Authority) -> Journal {
 
 #[tokio::test]
 async fn a_token_is_kept_and_both_we_and_openssl_accept_it() {
-    for algorithm in ["ec", "rsa"] {
+    for algorithm in ["ec", "p384-sha512", "rsa"] {
         let Some(authority) = Authority::start("a time-stamp authority", algorithm).await else {
             return;
         };

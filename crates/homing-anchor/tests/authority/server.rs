@@ -104,10 +104,13 @@ impl Authority {
 
 /// Creates a root, an intermediate, the signing certificate and an unrelated root.
 fn make(dir: &Path, algorithm: &str) {
-    std::fs::write(dir.join("openssl.cnf"), CONFIG).unwrap();
+    let digest = algorithm.split_once('-').map_or("sha256", |(_, digest)| digest);
+    let config = CONFIG.replace("signer_digest = sha256", &format!("signer_digest = {digest}"));
+    std::fs::write(dir.join("openssl.cnf"), config).unwrap();
     std::fs::write(dir.join("serial"), "01\n").unwrap();
     let key: &[&str] = match algorithm {
         "rsa" => &["-newkey", "rsa:2048"],
+        "p384-sha512" => &["-newkey", "ec", "-pkeyopt", "ec_paramgen_curve:secp384r1"],
         "p521" => &["-newkey", "ec", "-pkeyopt", "ec_paramgen_curve:secp521r1"],
         _ => &["-newkey", "ec", "-pkeyopt", "ec_paramgen_curve:prime256v1"],
     };

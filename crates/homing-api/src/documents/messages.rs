@@ -64,6 +64,9 @@ pub struct InboxMessage {
     /// The attachment of a file message.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub file: Option<ReceivedFile>,
+    /// For a `gap`, the number of the sender's events that this subscriber will not get.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub missed: Option<u64>,
 }
 
 /// The response to `GET /v1/inbox`: unacknowledged messages, oldest first.

@@ -20,7 +20,7 @@
 //! A row that ends in `;` has a hand-written handler in `homing-node`, named after the ID. Streams
 //! need one, and so does an operation with more than one input (a body, a parameter or a `Query`).
 
-use homing_types::{ContentId, MessageId, Topic};
+use homing_types::{MessageId, Topic};
 
 use crate::ApiError;
 use crate::client::EventStream;
@@ -250,7 +250,7 @@ operations! {
     /// Add or remove a durable subscription
     /// It also covers time spent offline.
     TOPIC_KEEP = POST "/v1/topics/keep" KeepRequest -> Done
-        fn keep_topic(topic: Topic, keep: bool) { node.keep_topic(request).await }
+        fn keep_topic(topic: Topic, keep: bool, subscriber: Option<String>) { node.keep_topic(request).await }
 
     // Content
     /// List stored content
@@ -261,7 +261,7 @@ operations! {
         fn add_content(request) { node.add_content(request).await }
     /// Remove stored content
     CONTENT_RM = POST "/v1/content/rm" RemoveContentRequest -> Done
-        fn remove_content(cid: ContentId) { node.remove_content(request).await }
+        fn remove_content(request) { node.remove_content(request).await }
     /// Fetch content from a peer that has it, reporting progress
     CONTENT_FETCH = POST "/v1/content/fetch" FetchRequest -> EventStream<Fetched>
         { "progress": FetchProgress, "done": Fetched, "error": ApiError }
@@ -344,11 +344,11 @@ operations! {
     REFERENCE_RENEW = POST "/v1/references/renew" ReferenceRequest -> Reference
         fn renew_reference(name: &str) { node.renew_reference(&request.name).await }
     /// Withdraw a reference permanently
-    REFERENCE_WITHDRAW = POST "/v1/references/withdraw" ReferenceRequest -> Reference
-        fn withdraw_reference(name: &str) { node.withdraw_reference(&request.name).await }
+    REFERENCE_WITHDRAW = POST "/v1/references/withdraw" WithdrawRequest -> Reference
+        fn withdraw_reference(request) { node.withdraw_reference(&request).await }
     /// Start or stop announcing another agent's reference
     REFERENCE_KEEP = POST "/v1/references/keep" KeepReference -> Done
-        fn keep_reference(reference: &str, keep: bool) { node.keep_reference(&request).await }
+        fn keep_reference(request) { node.keep_reference(&request).await }
     /// Import and announce a reference signed elsewhere
     /// `signed` is its wire format in base64.
     REFERENCE_TAKE = POST "/v1/references/take" TakeReference -> Done
@@ -366,8 +366,9 @@ operations! {
 
     // Fleets
     /// List this agent's fleets
-    FLEETS = GET "/v1/fleets" -> FleetList
-        fn fleets() { node.fleets().await }
+    /// With `brief`, no relay is asked, and the members are not counted.
+    FLEETS = GET "/v1/fleets" ?[brief] -> FleetList
+        fn fleets(request: &FleetQuery) { node.fleets(&request).await }
     /// Create a fleet with this agent as its first member
     FLEET_CREATE = POST "/v1/fleets" CreateFleet -> JoinedFleet
         fn create_fleet(request) { node.create_fleet(&request).await }

@@ -46,9 +46,9 @@ pub struct Comparison {
     pub anchors: BTreeMap<(Wall, u64), ChainRecord>,
     /// The versions that are missing, out of order or not anchored.
     pub gaps: Vec<String>,
-    /// What can be neither shown nor ruled out.
+    /// What limits the check, although no version can be missing for it.
     pub warnings: Vec<String>,
-    /// What limits the check, although the history itself may be sound.
+    /// Why a missing version can be neither shown nor ruled out.
     pub doubts: Vec<String>,
 }
 
@@ -157,7 +157,7 @@ pub fn compare(logs: &[ProvenVersions], chain: Option<&ChainView>) -> Comparison
             "{} is dated after its block, so trust only the blocks' times",
             describe(update)
         );
-        comparison.doubts.push(text);
+        comparison.warnings.push(text);
     }
     let open = comparison.anchors.values().filter(|record| !record.is_final).count();
     if open > 0 {
@@ -183,7 +183,7 @@ impl Comparison {
                     "a version is missing: {} replaces {previous}, which is not the one before it",
                     describe(update)
                 )),
-                (Some(_), None) => self.warnings.push(format!(
+                (Some(_), None) => self.doubts.push(format!(
                     "{} names no previous value, so its host did not know the earlier versions",
                     describe(update)
                 )),
@@ -239,8 +239,8 @@ impl Comparison {
             );
             // An agent logs much else than versions, and only events tell the two apart.
             match (has_events, is_last) {
-                (true, _) => self.doubts.push(format!("{text}; no further version has an event")),
-                (false, true) => self.warnings.push(text),
+                (true, _) => {}
+                (false, true) => self.doubts.push(text),
                 (false, false) => self.gaps.push(text),
             }
         }
@@ -265,8 +265,10 @@ impl Comparison {
                 self.gaps.push(format!("{text}, so a later version may be missing"));
             } else if changes.any(|update| !known.contains(&change(update))) {
                 self.gaps.push(format!("{text}, and that log has a version"));
-            } else {
+            } else if records.iter().any(|record| record.update.is_some()) {
                 self.warnings.push(text);
+            } else {
+                self.doubts.push(text);
             }
         }
         if listings(logs, records).next().is_none() && !records.is_empty() {

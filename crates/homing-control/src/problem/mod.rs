@@ -33,7 +33,7 @@ pub(crate) fn ambiguous(
         .why(claimants.into_iter().map(describe).collect::<Vec<_>>().join(", "))
         .hint(format!(
             "use {name}.FLEET or a node ID, or choose one: {HOMING} name alias {name} NODE_ID; to \
-             forget in which fleet it was first used: {HOMING} name alias {name}"
+             forget in which fleet it was first used: {HOMING} name alias {name} --remove"
         ))
 }
 

@@ -194,6 +194,11 @@ impl Agent {
         self.state.mail.machine.sendable()
     }
 
+    /// Iterates over the messages whose delivery was given up.
+    pub fn failed_messages(&self) -> impl Iterator<Item = &Outgoing> {
+        self.state.mail.machine.failed()
+    }
+
     /// Looks up an undelivered message.
     #[must_use]
     pub fn outgoing(&self, id: MessageId) -> Option<(&Outgoing, OutgoingState)> {

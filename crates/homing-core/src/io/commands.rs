@@ -281,6 +281,8 @@ pub enum Command {
 /// Answers to commands that succeeded.
 #[derive(Clone, Debug)]
 pub enum Answer {
+    /// An event of a topic was published.
+    Event(crate::messages::Publication),
     /// The trust state after the command.
     Trust {
         /// The peer.

@@ -22,6 +22,9 @@ pub enum MessageKind {
     /// An event of a topic: text or JSON.
     #[n(4)]
     Event,
+    /// Stands for events of a topic that were lost. Its body is their number, in decimal.
+    #[n(5)]
+    Gap,
 }
 
 /// The body of a [`MessageKind::File`] message.
@@ -78,6 +81,13 @@ pub enum Placement {
     Movable(Addressee),
     /// It was delivered to this inbox, and is kept as a copy until a program has taken it.
     Delivered(InboxId),
+    /// Delivery was given up. The sender keeps the message without its text, so that it stays visible.
+    Failed {
+        /// `expired`, or [`Verdict::label`].
+        why: String,
+        /// The size that its body or its file had.
+        bytes: u64,
+    },
 }
 
 /// What a message was sent to, if that can mean another member later.
@@ -350,6 +360,8 @@ pub enum MessageCommand {
     ListenTo(Vec<NodeId>),
     /// Adds or removes a durable subscription.
     Keep(Topic, bool),
+    /// Ends a peer's subscription to a topic of this agent, until the peer is next connected.
+    DropSubscriber(NodeId, Topic),
     /// Sends an event to all subscribers.
     Publish {
         /// The topic name.
@@ -422,7 +434,16 @@ impl Envelope {
             _ => None,
         };
         let bytes = offer.map_or(self.body.len() as u64, |offer| offer.size);
-        MessageSummary { created: self.created, bytes, is_event: self.kind == MessageKind::Event }
+        MessageSummary { created: self.created, bytes, is_event: self.topic.is_some() }
+    }
+
+    /// Returns how many events it stands for, if it is a [`MessageKind::Gap`].
+    #[must_use]
+    pub fn missed(&self) -> Option<u64> {
+        if self.kind != MessageKind::Gap {
+            return None;
+        }
+        str::from_utf8(&self.body).ok()?.parse().ok()
     }
 }
 

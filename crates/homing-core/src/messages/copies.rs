@@ -226,6 +226,6 @@ impl Messages {
 fn inbox_of(copy: &Outgoing) -> Option<InboxId> {
     match copy.placement {
         Placement::Delivered(inbox) => Some(inbox),
-        Placement::Fixed | Placement::Movable(_) => None,
+        Placement::Fixed | Placement::Movable(_) | Placement::Failed { .. } => None,
     }
 }

@@ -50,6 +50,19 @@ impl Inbox {
             && (parcel.kind != MessageKind::File || share.files < FILES_PEER_MAX)
     }
 
+    /// Returns whether a sender that was refused would now find room for more than a few messages.
+    pub(super) fn is_roomy(&self, from: NodeId) -> bool {
+        let share = self.shares.get(&from).copied().unwrap_or_default();
+        let uses = [
+            (self.entries.len(), INBOX_MAX),
+            (self.bytes, INBOX_BYTES_MAX),
+            (share.count, INBOX_PEER_MAX),
+            (share.bytes, INBOX_PEER_BYTES_MAX),
+            (share.files, FILES_PEER_MAX),
+        ];
+        uses.into_iter().all(|(used, max)| used <= max - max / 16)
+    }
+
     /// Assigns a number and arrival time without inserting the message.
     pub(super) fn stamp(&mut self, now: Now, from: NodeId, parcel: Envelope) -> Incoming {
         let number = self.next_number;

@@ -53,8 +53,8 @@ pub const CHECKS_MAX: u32 = 8;
 pub const LOOKS_PER_SECOND: usize = 8;
 /// The maximum number of subscriptions per agent.
 pub const TOPICS_MAX: usize = 64;
-/// The maximum number of queued non-persistent events per peer.
-pub const LIVE_EVENTS_PEER_MAX: usize = 256;
+/// The number of failed messages that stay visible. Beyond it, the oldest is forgotten.
+pub const FAILED_MAX: usize = OUTBOX_MAX;
 
 /// The default time until an undelivered message expires.
 pub const LIFETIME: Duration = Duration::from_secs(7 * 24 * 3_600);
@@ -72,7 +72,7 @@ pub const SWEEP: Duration = Duration::from_secs(60);
 pub const CHECK_RETRY: Backoff = Backoff::unlimited(Duration::from_millis(500));
 /// How long messages for a new instance wait for its answer, so that the copies can go first.
 pub const CHECK_WAIT: Duration = Duration::from_secs(3);
-/// The shortest interval between two reports of taken messages, which share a budget with receipts.
+/// The shortest interval between two reports of taken messages.
 pub const REPORT_INTERVAL: Duration = Duration::from_millis(100);
 /// How long a member without a link is dialled to settle copies.
 pub const CALL: Duration = Duration::from_secs(20);

@@ -14,6 +14,7 @@ mod copies;
 mod inbox;
 pub mod limits;
 mod outbox;
+mod publishing;
 mod receiving;
 mod reports;
 mod topics;
@@ -25,7 +26,7 @@ mod tests;
 use std::collections::{BTreeSet, VecDeque};
 
 use homing_types::fleet::MemberName;
-use homing_types::{InstanceId, MessageId, Mono, NodeId, Now, Topic};
+use homing_types::{InstanceId, MessageId, Mono, NodeId, Now};
 use rand_chacha::ChaCha8Rng;
 use rand_core::{Rng, SeedableRng};
 
@@ -35,10 +36,11 @@ use crate::io::{
 };
 use copies::Copies;
 use inbox::{Inbox, ReceiptCache};
-use limits::{BODY_BYTES_MAX, LIFETIME_MAX, LIVE_EVENT_LIFETIME, SWEEP};
+use limits::{BODY_BYTES_MAX, FAILED_MAX, LIFETIME_MAX, SWEEP};
 pub use outbox::LimitReached;
 pub(crate) use outbox::Withheld;
 use outbox::{Outbox, RemovedMessage};
+pub use publishing::{Publication, Standing};
 use reports::Reports;
 use topics::Topics;
 use wire::{Mail, Receipt};
@@ -59,7 +61,7 @@ impl Rights {
         match kind {
             _ if !self.trusted => Err(Verdict::NotTrusted),
             // Subscribing implies consent.
-            MessageKind::Event => Ok(()),
+            MessageKind::Event | MessageKind::Gap => Ok(()),
             _ if !self.message => Err(Verdict::ScopeDenied),
             _ => Ok(()),
         }
@@ -119,6 +121,8 @@ pub struct Messages {
     rng: ChaCha8Rng,
     outbox: Outbox,
     copies: Copies,
+    /// The messages that were given up, oldest first.
+    failed: VecDeque<Outgoing>,
     inbox: Inbox,
     inbox_id: Option<InboxId>,
     reports: Reports,
@@ -126,7 +130,7 @@ pub struct Messages {
     topics: Topics,
     unwritable: bool,
     draining: bool,
-    /// The senders that were refused for one of those two reasons.
+    /// The senders that were refused for one of those two reasons, or for a full inbox.
     refused: BTreeSet<NodeId>,
     sweep_at: Mono,
     outputs: VecDeque<MessagesOutput>,
@@ -141,6 +145,7 @@ impl Messages {
             rng: ChaCha8Rng::from_seed(seed),
             outbox: Outbox::default(),
             copies: Copies::default(),
+            failed: VecDeque::new(),
             inbox: Inbox::default(),
             inbox_id: stored.inbox_id,
             reports: Reports::default(),
@@ -155,10 +160,12 @@ impl Messages {
         };
         for message in stored.outgoing {
             messages.outbox.reserve(message.number);
-            if matches!(message.placement, Placement::Delivered(_)) {
-                messages.copies.insert(now, message);
-            } else {
-                messages.outbox.restore(now.mono, message);
+            match message.placement {
+                Placement::Delivered(_) => messages.copies.insert(now, message),
+                Placement::Failed { .. } => messages.failed.push_back(message),
+                Placement::Fixed | Placement::Movable(_) => {
+                    messages.outbox.restore(now.mono, message)
+                }
             }
         }
         messages.inbox.restore(stored.incoming);
@@ -232,49 +239,12 @@ impl Messages {
         Ok(id)
     }
 
-    /// Queues an event for each subscriber that `may` allows and returns their number. Subscribers
-    /// with a full queue are skipped.
-    ///
-    /// # Errors
-    /// If the body is too long or malformed.
-    pub fn publish(
-        &mut self,
-        now: Now,
-        topic: &Topic,
-        body: &[u8],
-        may: impl Fn(NodeId) -> bool,
-    ) -> Result<usize, SendError> {
-        let subscribers = self.topics.subscribers(topic);
-        let id = self.random_id();
-        let (kind, created) = (MessageKind::Event, now.wall);
-        let parcel =
-            Envelope { id, created, kind, topic: Some(topic.clone()), body: body.to_vec() };
-        check(&parcel)?;
-        let mut recipients = 0;
-        for (to, keep) in subscribers {
-            if !may(to) || !(keep || self.outbox.is_up(to)) {
-                continue;
-            }
-            let lifetime = if keep { limits::LIFETIME } else { LIVE_EVENT_LIFETIME };
-            let (parcel, expires) = (parcel.clone(), now.wall.after(lifetime));
-            let placement = Placement::Fixed;
-            let make = |number| Outgoing { number, to, parcel, expires, source: None, placement };
-            let Ok(message) = self.outbox.put(now.mono, to, keep, make) else {
-                self.stats.refused += 1;
-                continue;
-            };
-            self.schedule_expiry(now, &message);
-            if keep {
-                self.persist(MessageWrite::Outgoing(message));
-            }
-            recipients += 1;
-        }
-        self.pump(now);
-        Ok(recipients)
-    }
-
-    /// Cancels an undelivered message and returns whether it existed.
+    /// Cancels an undelivered message, or forgets a failed one. Returns whether it existed.
     pub fn cancel(&mut self, id: MessageId) -> bool {
+        if let Some(position) = self.failed.iter().position(|message| message.parcel.id == id) {
+            self.forget_failed(position);
+            return true;
+        }
         let Some(left) = self.outbox.cancel(id) else { return false };
         self.on_removed(&left);
         self.fail(&left, "cancelled");
@@ -326,10 +296,9 @@ impl Messages {
         self.outbox.has_tagged().then(|| self.outbox.stranded(now.mono))
     }
 
-    /// Returns whether the outbox holds as much as one recipient may have.
-    pub(crate) fn is_outbox_crowded(&self) -> bool {
-        let (count, bytes) = self.outbox.len();
-        count >= limits::OUTBOX_PEER_MAX || bytes >= limits::OUTBOX_PEER_BYTES_MAX
+    /// Iterates over the messages whose delivery was given up, which have [`Placement::Failed`].
+    pub fn failed(&self) -> impl Iterator<Item = &Outgoing> {
+        self.failed.iter()
     }
 
     /// Iterates over the messages that would follow a member's name to its next holder.
@@ -399,7 +368,8 @@ impl Messages {
         for (left, receipt) in &settled {
             match receipt.inbox.filter(|_| left.durable && receipt.verdict.is_success()) {
                 Some(inbox) => self.keep_copy(now, left.message.clone(), inbox),
-                None => self.on_removed(left),
+                None if receipt.verdict.is_success() => self.on_removed(left),
+                None => self.keep_failed(left, receipt.verdict.label()),
             }
         }
         for (left, Receipt { verdict, .. }) in &settled {
@@ -417,7 +387,8 @@ impl Messages {
         if self.sweep_at <= now.mono {
             self.sweep_at = now.mono.after(SWEEP);
             for left in self.outbox.expire(now.wall) {
-                self.on_removed(&left);
+                self.keep_failed(&left, "expired");
+                self.on_event_expired(now, &left);
                 self.fail(&left, "expired");
             }
             let next = self.outbox.iter().map(|m| m.expires).min();
@@ -453,6 +424,31 @@ impl Messages {
         }
     }
 
+    /// Saves that a message was given up. The loss of an event is told to its subscriber instead.
+    fn keep_failed(&mut self, left: &RemovedMessage, why: &str) {
+        let mut message = left.message.clone();
+        if message.parcel.topic.is_some() {
+            return self.on_removed(left);
+        }
+
+        let bytes = message.parcel.summary().bytes;
+        message.placement = Placement::Failed { why: why.to_owned(), bytes };
+        if message.parcel.kind != MessageKind::File {
+            message.parcel.body = Vec::new();
+        }
+        self.persist(MessageWrite::Outgoing(message.clone()));
+        self.failed.push_back(message);
+        if self.failed.len() > FAILED_MAX {
+            self.forget_failed(0);
+        }
+    }
+
+    fn forget_failed(&mut self, position: usize) {
+        if let Some(message) = self.failed.remove(position) {
+            self.persist(MessageWrite::ForgetOutgoing(message.number));
+        }
+    }
+
     fn succeed(&mut self, left: &RemovedMessage) {
         self.stats.delivered += 1;
         let (to, id) = (left.message.to, left.message.parcel.id);
@@ -460,7 +456,7 @@ impl Messages {
     }
 
     fn fail(&mut self, left: &RemovedMessage, why: &'static str) {
-        if left.durable {
+        if left.durable && left.message.parcel.kind != MessageKind::Gap {
             let (to, id) = (left.message.to, left.message.parcel.id);
             self.notify(MessageEvent::Failed {
                 to,

@@ -12,11 +12,11 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use homing_types::fleet::MemberName;
-use homing_types::{MessageId, Mono, NodeId, Now, Wall};
+use homing_types::{MessageId, Mono, NodeId, Now, Topic, Wall};
 
 use super::limits::{
-    BATCH_BYTES_MAX, BATCH_MAX, LIVE_EVENTS_PEER_MAX, MEMBER_WAIT, OUTBOX_BYTES_MAX, OUTBOX_MAX,
-    OUTBOX_PEER_BYTES_MAX, OUTBOX_PEER_MAX, REOFFER_INTERVAL, RETRY,
+    BATCH_BYTES_MAX, BATCH_MAX, MEMBER_WAIT, OUTBOX_BYTES_MAX, OUTBOX_MAX, OUTBOX_PEER_BYTES_MAX,
+    OUTBOX_PEER_MAX, REOFFER_INTERVAL, RETRY,
 };
 use super::wire::Receipt;
 use super::wire::cost;
@@ -63,7 +63,7 @@ impl Entry {
     fn new(now: Mono, message: Outgoing, durable: bool) -> Self {
         let addressee = match &message.placement {
             Placement::Movable(addressee) => Some(addressee.clone()),
-            Placement::Fixed | Placement::Delivered(_) => None,
+            Placement::Fixed | Placement::Delivered(_) | Placement::Failed { .. } => None,
         };
         Self { message, durable, since: now, addressee, transmissions: 0 }
     }
@@ -86,7 +86,6 @@ struct PeerQueue {
     up: bool,
     queue: BTreeMap<u64, Entry>,
     bytes: usize,
-    live: usize,
     /// Accepted file offers, with the time to offer each one again.
     offered: BTreeMap<u64, Mono>,
     /// Offered files for which the peer has no disk space.
@@ -142,20 +141,42 @@ impl Outbox {
         make: impl FnOnce(u64) -> Outgoing,
     ) -> Result<Outgoing, LimitReached> {
         let message = make(self.next_number);
-        self.check(to, durable, cost(&message.parcel))?;
+        self.check(to, cost(&message.parcel))?;
         self.next_number += 1;
         self.hold(Entry::new(now, message.clone(), durable));
         Ok(message)
     }
 
-    fn check(&self, to: NodeId, durable: bool, bytes: usize) -> Result<(), LimitReached> {
+    /// Takes out a peer's last entry for a topic, if that is a gap which cannot have arrived. Returns
+    /// its number and the events that it stands for.
+    pub(super) fn take_gap(&mut self, to: NodeId, topic: &Topic) -> Option<(u64, u64)> {
+        let mut queue = self.peers.get(&to)?.queue.values();
+        let last = queue.rfind(|held| held.message.parcel.topic.as_ref() == Some(topic))?;
+        let missed = last.message.parcel.missed().filter(|_| last.transmissions == 0)?;
+        let number = last.message.number;
+        self.remove(to, number);
+        Some((number, missed))
+    }
+
+    /// Queues a gap, for which there is room even in a full queue. It takes the place `number`, or else
+    /// the last.
+    pub(super) fn put_gap(
+        &mut self,
+        now: Mono,
+        durable: bool,
+        number: Option<u64>,
+        make: impl FnOnce(u64) -> Outgoing,
+    ) -> Outgoing {
+        let message = make(number.unwrap_or(self.next_number));
+        self.reserve(message.number);
+        self.hold(Entry::new(now, message.clone(), durable));
+        message
+    }
+
+    fn check(&self, to: NodeId, bytes: usize) -> Result<(), LimitReached> {
         let full = |what, max| Err(LimitReached { what, max });
-        let (count, used, live) =
-            self.peers.get(&to).map_or((0, 0, 0), |l| (l.queue.len(), l.bytes, l.live));
+        let (count, used) = self.peers.get(&to).map_or((0, 0), |it| (it.queue.len(), it.bytes));
         match () {
-            () if !durable && live >= LIVE_EVENTS_PEER_MAX => {
-                full("events for this peer", LIVE_EVENTS_PEER_MAX)
-            }
             () if count >= OUTBOX_PEER_MAX => full("messages for this peer", OUTBOX_PEER_MAX),
             () if used + bytes > OUTBOX_PEER_BYTES_MAX => {
                 full("bytes of messages for this peer", OUTBOX_PEER_BYTES_MAX)
@@ -172,7 +193,6 @@ impl Outbox {
         let bytes = cost(&held.message.parcel);
         let pending = self.peers.entry(held.message.to).or_default();
         pending.bytes += bytes;
-        pending.live += usize::from(!held.durable);
         self.bytes += bytes;
         self.count += 1;
         if self.recipients.insert(held.message.to) {
@@ -186,7 +206,6 @@ impl Outbox {
         let Entry { message, durable, .. } = pending.queue.remove(&number)?;
         let bytes = cost(&message.parcel);
         pending.bytes -= bytes;
-        pending.live -= usize::from(!durable);
         pending.offered.remove(&number);
         pending.no_space.remove(&number);
         pending.in_flight.remove(&number);
@@ -400,7 +419,7 @@ impl Outbox {
         let Some(RemovedMessage { mut message, .. }) = self.remove(from, number) else {
             return false;
         };
-        let moves = to != from && self.check(to, true, cost(&message.parcel)).is_ok();
+        let moves = to != from && self.check(to, cost(&message.parcel)).is_ok();
         if moves {
             message.to = to;
             self.changed.push(message.clone());

@@ -23,11 +23,15 @@ impl Messages {
         self.unwritable || self.draining
     }
 
+    /// Tells the senders that were refused to go on, which spares them the rest of their backoff.
     fn prompt_refused(&mut self) {
-        if !self.is_paused() {
-            for peer in std::mem::take(&mut self.refused) {
-                self.send_topics(peer);
-            }
+        if self.is_paused() {
+            return;
+        }
+        let ready: Vec<_> =
+            self.refused.extract_if(.., |peer| self.inbox.is_roomy(*peer)).collect();
+        for peer in ready {
+            self.send_topics(peer);
         }
     }
 
@@ -45,6 +49,7 @@ impl Messages {
                 consumed += 1;
             }
         }
+        self.prompt_refused();
         self.pump(now);
         consumed
     }
@@ -144,11 +149,8 @@ impl Messages {
             }
             return Verdict::Accepted;
         }
-        if self.is_paused() {
+        if self.is_paused() || !self.inbox.has_room(from, &parcel) {
             self.refused.insert(from);
-            return Verdict::Full;
-        }
-        if !self.inbox.has_room(from, &parcel) {
             return Verdict::Full;
         }
         let message = self.inbox.stamp(now, from, parcel);

@@ -150,6 +150,15 @@ impl Messages {
         }
     }
 
+    /// Ends a peer's subscription to a topic, and returns whether it had one. If the peer still wants
+    /// it, its next link brings it back, so the events that it has missed until now stay queued.
+    pub fn drop_subscriber(&mut self, peer: NodeId, topic: Topic) -> bool {
+        let Some(list) = self.topics.subscribers.get_mut(&peer) else { return false };
+        let was_subscribed = list.remove(&topic).is_some();
+        self.persist(MessageWrite::ForgetSubscriber(peer, topic));
+        was_subscribed
+    }
+
     /// Returns this agent's subscriptions.
     #[must_use]
     pub fn subscriptions(&self) -> Vec<Subscription> {

@@ -93,11 +93,12 @@ pub fn decode(bytes: &[u8]) -> Result<Mail, CborError> {
 #[must_use]
 pub fn is_well_formed(parcel: &Envelope) -> bool {
     let Envelope { kind, topic, body, .. } = parcel;
-    let is_event = *kind == MessageKind::Event;
+    let is_event = matches!(kind, MessageKind::Event | MessageKind::Gap);
     body.len() <= BODY_BYTES_MAX
         && topic.is_some() == is_event
         && match kind {
             MessageKind::File => file_offer(body).is_some(),
+            MessageKind::Gap => parcel.missed().is_some(),
             _ => std::str::from_utf8(body).is_ok(),
         }
 }

@@ -11,7 +11,7 @@ pub const OWN_MAX: usize = 16_384;
 pub const WITHDRAWN_MAX: usize = OWN_MAX;
 /// The references with one value that are looked at when it gets another name.
 pub const SYNONYMS_MAX: usize = 16;
-/// The newest references of an owner, which it announces and its relays store. Older ones rest.
+/// The newest references of an owner, which it announces and its relays always store. Older ones rest.
 pub const ANNOUNCED_MAX: usize = 256;
 /// The same for an owner's withdrawals, and for what a keeper announces of one owner.
 pub const REPEATED_MAX: usize = 64;
@@ -53,6 +53,8 @@ pub const LIFETIME_MAX: Duration = homing_types::limits::REFERENCE_LIFETIME_MAX;
 pub const TTL_DEFAULT: Duration = Duration::from_secs(5 * 60);
 /// A record is renewed after its lifetime divided by this number, or sooner.
 pub const RENEW_SHARE: u32 = 8;
+/// How often a lasting reference is renewed while it rests.
+pub const RESTING_RENEWAL: Duration = Duration::from_secs(LIFETIME_LASTING.as_secs() / 3);
 /// The number of missed renewals after which the owner counts as having been offline.
 pub const AWAY_SHARE: u32 = 2;
 /// The initial delay after a failed announcement, which doubles with each attempt.

@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-use homing_types::ipns::{IpnsContent, validity_text};
+use homing_types::ipns::{IpnsContent, Trail, validity_text};
 use homing_types::limits::IPNS_VALUE_BYTES_MAX;
 use homing_types::reference::{Binding, EMPTY_PATH};
 use homing_types::{
@@ -52,6 +52,8 @@ pub(super) struct OwnEntry {
     /// Whether it came back from another node in this run, and has not been published since.
     pub(super) is_recovered: bool,
     pub(super) is_resting: bool,
+    /// Whether it rests, and no relay has been sent its latest renewal.
+    is_unsent: bool,
 }
 
 /// The lists of this agent's references.
@@ -92,6 +94,7 @@ impl OwnEntry {
             away: None,
             is_recovered: false,
             is_resting: false,
+            is_unsent: false,
         }
     }
 
@@ -265,8 +268,57 @@ impl References {
         if is_inherited {
             self.inherit_version(now, &mut stored);
         }
-        let version = (moved && !is_inherited).then(|| self.version(now, &stored, &value, false));
-        self.commit_own(now, &name, stored, version);
+        if !moved || is_inherited {
+            return self.commit_own(now, &name, stored, None);
+        }
+
+        let mut version = self.version(now, &stored, &value, false);
+        if let Some(trail) = record.trail() {
+            self.log_trail(&name, &mut stored, trail, &version);
+            version.previous = trail.last().map(|(_, value)| value.clone());
+        }
+        self.commit_own(now, &name, stored, Some(version));
+    }
+
+    /// Adds the versions that delegates have published before `latest` to the history.
+    ///
+    /// Each names the one that its delegate has seen, so the history shows if any is still missing.
+    pub(super) fn log_trail(
+        &mut self,
+        name: &ReferenceName,
+        stored: &mut OwnReference,
+        trail: &Trail,
+        latest: &Version,
+    ) {
+        let mut previous = None;
+        for (sequence, value) in trail {
+            let previous = previous.replace(value.clone());
+            let is_new = stored.history.last().is_none_or(|last| last.sequence < *sequence);
+            if !is_new
+                || *sequence >= latest.sequence
+                || check(value, LIFETIME_MIN, Duration::ZERO, &[]).is_err()
+            {
+                continue;
+            }
+
+            let version =
+                Version { sequence: *sequence, value: value.clone(), previous, ..latest.clone() };
+            self.log_version(name, stored, version);
+        }
+    }
+
+    /// Logs a delegate's version. The latest record is its evidence, since its signature covers the trail.
+    pub(super) fn log_version(
+        &mut self,
+        name: &ReferenceName,
+        stored: &mut OwnReference,
+        version: Version,
+    ) {
+        stored.history.push(version.clone());
+        self.persist(ReferenceWrite::Version { name: name.clone(), version: version.clone() });
+        let reference = Box::new(stored.reference.clone());
+        let event = ReferenceEvent::Updated { name: name.clone(), version, reference };
+        self.outputs.push_back(ReferencesOutput::Notify(event));
     }
 
     /// Prepares a binding for `name` that is newer than `old`.
@@ -347,7 +399,7 @@ impl References {
         own.announced.clear();
         own.is_resting = false;
         own.announce_at = Some(now.mono);
-        self.rest_own();
+        self.rest_own(now);
         self.forget_own_withdrawals(name);
         // References come back by the hundred, and are then announced in turn.
         if !has_returned {
@@ -379,7 +431,7 @@ impl References {
             own.away = (age > AWAY_SHARE * usual && renew_at.is_some()).then_some(age);
             self.own.insert(name, own);
         }
-        self.rest_own();
+        self.rest_own(now);
     }
 
     pub(super) fn renew_now(&mut self, now: Now, name: &ReferenceName) -> Result<Answer, Failure> {
@@ -459,9 +511,16 @@ impl References {
     fn announce_own(&mut self, now: Now, name: &ReferenceName) {
         let announce = self.settings.announce;
         let Some(own) = self.own.get_mut(name) else { return };
-        if own.is_resting || own.ends() <= now.wall {
+        if own.ends() <= now.wall {
             own.announce_at = None;
             return;
+        }
+        if own.is_resting {
+            // Its IPNS name resolves only while relays have a record that has not expired.
+            (own.announce_at, own.is_unsent) = (None, true);
+            let relays: Vec<_> =
+                self.peers.iter().filter(|(_, role)| role.public).map(|(id, _)| *id).collect();
+            return relays.into_iter().for_each(|relay| self.send_own(now, relay, name));
         }
         own.announce_at = Some(now.mono.after(own.replication.retry(announce)));
         // Peers that only gossip already have the reference.
@@ -475,7 +534,11 @@ impl References {
 
     /// Sends the newest references to a peer that has connected.
     pub(super) fn send_all_own(&mut self, now: Now, peer: NodeId) {
-        let current = |own: &OwnEntry| !own.is_resting && own.stored.reference.stands(now.wall);
+        let is_relay = self.peers.get(&peer).is_some_and(|role| role.public);
+        let current = |own: &OwnEntry| {
+            (!own.is_resting || (is_relay && own.is_unsent))
+                && own.stored.reference.stands(now.wall)
+        };
         let names: Vec<_> =
             self.own.iter().filter(|(_, o)| current(o)).map(|(n, _)| n.clone()).collect();
         names.iter().for_each(|name| self.send_own(now, peer, name));
@@ -492,6 +555,7 @@ impl References {
             return;
         }
         own.announced.insert(peer, ends);
+        own.is_unsent &= !role.public;
         if !(keep || role.public) {
             let note = update(&own.stored.reference);
             return self.send_paced(now, peer, note);

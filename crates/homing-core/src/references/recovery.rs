@@ -46,10 +46,24 @@ impl References {
 
     /// Starts the history with a version that an earlier host has published. It is neither stored
     /// nor logged as new, but is the previous value of the next one.
-    pub(super) fn inherit_version(&self, now: Now, stored: &mut OwnReference) {
+    ///
+    /// A delegate's versions are logged, though, since the earlier host may have been gone by then.
+    pub(super) fn inherit_version(&mut self, now: Now, stored: &mut OwnReference) {
         stored.history.clear();
-        let version = self.version(now, stored, &stored.reference.record.value_text(), true);
-        stored.history.push(version);
+        let (record, owner) = (stored.reference.record.clone(), stored.reference.owner());
+        let name = owner.map(|(_, name)| name.clone());
+        let version = self.version(now, stored, &record.value_text(), true);
+        let Some((name, trail)) = name.zip(record.trail()) else {
+            return stored.history.push(version);
+        };
+
+        // A trail begins with the last version that the owner has signed, and so has logged.
+        if let Some((sequence, value)) = trail.first().cloned() {
+            stored.history.push(Version { sequence, value, ..version.clone() });
+        }
+        self.log_trail(&name, stored, trail, &version);
+        let previous = trail.last().map(|(_, value)| value.clone());
+        self.log_version(&name, stored, Version { previous, ..version });
     }
 
     /// Returns whether there are so many references that some may have been dropped for others.
@@ -160,6 +174,9 @@ impl References {
         let owned = known.filter(|it| it.owner().is_some_and(|(owner, _)| owner == peer));
         let mut owned: Vec<_> = owned.collect();
         owned.sort_by_key(|it| (it.is_withdrawn(), std::cmp::Reverse(it.record.sequence)));
+        // It asks for older ones by name.
+        let live = owned.partition_point(|reference| !reference.is_withdrawn());
+        owned.drain(live.min(super::limits::BACKLOG_MAX - super::limits::REPEATED_MAX)..live);
         for bytes in owned.into_iter().map(Reference::to_bytes).collect::<Vec<_>>() {
             let announcement = Announce { reference: ByteVec::from(bytes), keep: None };
             self.send_paced(now, peer, ReferenceMessage::Announce(announcement));

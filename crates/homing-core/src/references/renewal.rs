@@ -34,10 +34,24 @@ impl References {
     /// because an interval is a small part of a lifetime.
     pub(super) fn hasten_renewals(&mut self, now: Now) {
         let (settings, names) = (self.settings, self.own.up_to(OwnGroup::Due, Mono::MAX.0));
-        self.own.edit(names, |own| {
-            if own.stored.age(now) >= own.stored.renewal_interval(&settings) {
-                own.renew_at = own.renew_at.map(|at| at.min(now.mono));
+        let mut turn = now.mono;
+        for name in names {
+            let Some(own) = self.own.get_mut(&name) else { continue };
+            let is_rare = own.is_resting && own.stored.is_lasting();
+            let interval = if is_rare {
+                super::limits::RESTING_RENEWAL
+            } else {
+                own.stored.renewal_interval(&settings)
+            };
+            if own.stored.age(now) < interval {
+                continue;
             }
-        });
+
+            // There can be thousands of those, so they take turns at the pace of a link.
+            if is_rare {
+                turn = turn.after(2 * super::limits::REPEAT_PAUSE);
+            }
+            own.renew_at = own.renew_at.map(|at| at.min(if is_rare { turn } else { now.mono }));
+        }
     }
 }

@@ -3,7 +3,7 @@
 //! A framework writes its own address into its card, such as `http://localhost:9000/`. A client on
 //! another machine would then call its own machine, where another agent may answer. Google ADK also
 //! refuses a card that names another origin than the one it came from. So such URLs become the base
-//! by which the caller has fetched the card.
+//! by which the caller has fetched the card. An interface of another local server is left out.
 //!
 //! The host does this, and not the gateway, because it knows the server's addresses and is on every
 //! route, including `forward` and the SDKs. The card of the agent's record is served elsewhere, and
@@ -12,6 +12,7 @@
 use futures_util::{StreamExt, stream};
 use homing_api::cards::CARD_BYTES_MAX;
 use homing_gateway::{Target, hop};
+use homing_mcp::card::{CardText, Interface};
 use homing_types::Service;
 use http_body_util::{BodyExt, BodyStream, Either, Full, StreamBody};
 use hyper::body::{Body, Frame};
@@ -21,13 +22,13 @@ use hyper::{Method, Request, Response, StatusCode};
 
 use super::announced::set_path;
 use super::file::Entry;
-use super::headers::ends_segment;
 use super::inspection::{RequestBody, Signs};
-use super::origin;
+use super::own_urls::{CallerBase, OwnUrls, Reach, Written};
 use super::proxy::{Answer, Proxy, broken};
 
 /// Where clients look for a card (A2A 1.0 §8.2), and where they did before 0.3.
-const WELL_KNOWN: [&str; 2] = ["/.well-known/agent-card.json", "/.well-known/agent.json"];
+pub(super) const WELL_KNOWN: [&str; 2] =
+    ["/.well-known/agent-card.json", "/.well-known/agent.json"];
 /// How the paths of cards end. The last two are extended cards in the REST binding.
 const ENDINGS: [&str; 4] = ["/agent-card.json", "/agent.json", "/extendedAgentCard", "/v1/card"];
 /// A longer message is not read to see whether it asks for the extended card.
@@ -61,10 +62,7 @@ impl CardRequest {
         if !is_for_card {
             return None;
         }
-        let base = match request.headers().get(hop::BASE) {
-            Some(base) => base.to_str().ok()?.trim_end_matches('/').to_owned(),
-            None => format!("http://{}", str::from_utf8(origin::host_of(request)?).ok()?),
-        };
+        let base = CallerBase::of(request).url()?;
         if let Some(own) = own
             && WELL_KNOWN.contains(&request.uri().path())
         {
@@ -75,7 +73,7 @@ impl CardRequest {
         Some(Box::new(Self { base, service: entry.name.clone() }))
     }
 
-    /// Replaces the URLs in the server's answer, if that is an unsigned card.
+    /// Replaces the URLs in the server's answer, if that is a card.
     pub(super) async fn relocate(self: Box<Self>, answer: Answer, proxy: &Proxy) -> Answer {
         let (mut head, body) = answer.into_parts();
         let mut body = BodyStream::new(match (head.status, body) {
@@ -95,10 +93,7 @@ impl CardRequest {
                 return Response::from_parts(head, Either::Left(Either::Right(whole)));
             }
         }
-        let replace = |url: &str| self.url(url, proxy);
-        let new =
-            str::from_utf8(&text).ok().and_then(|it| homing_mcp::card::with_urls(it, replace));
-        if let Some(new) = new {
+        if let Some(new) = str::from_utf8(&text).ok().and_then(|it| self.card(it, &proxy.own)) {
             text = new.into_bytes();
             hop::drop_named(&mut head.headers, |name| {
                 *name == ETAG || name.as_str().ends_with("digest")
@@ -109,26 +104,47 @@ impl CardRequest {
         Response::from_parts(head, Either::Left(Either::Right(body)))
     }
 
-    /// Returns what the caller must use for a URL, or `None` if that leads somewhere else.
-    fn url(&self, url: &str, proxy: &Proxy) -> Option<String> {
-        // A gRPC target has no scheme, and a path has no authority either.
-        let (scheme, rest) = url.split_once("://").unwrap_or(("", url));
-        let (authority, path) = rest.split_at(rest.find(['/', '?', '#']).unwrap_or(rest.len()));
-        let origin = &url[..url.len() - path.len()];
-        let is_server = (origin.is_empty() && path.starts_with('/'))
-            || origin::is_local(authority)
-            || proxy.origins.iter().any(|own| own.eq_ignore_ascii_case(origin));
-        let path = if is_server {
-            let below = path.strip_prefix(proxy.base.trim_end_matches('/'));
-            below.filter(|rest| ends_segment(rest.as_bytes())).unwrap_or(path)
-        } else if self.is_own_name(authority) {
-            path
+    /// Returns the card that the caller gets, unless it is the server's own.
+    fn card(&self, text: &str, own: &OwnUrls) -> Option<String> {
+        let card = CardText::parse(text)?;
+        let port = own_port(&card.interfaces, own);
+        let url = |interface| self.url(interface, own, port, card.is_signed());
+        card.with_urls(&card.interfaces.iter().map(url).collect::<Vec<_>>())
+    }
+
+    /// Returns what the caller must use for an interface, or `None` if it cannot reach that.
+    fn url(
+        &self,
+        interface: &Interface<'_>,
+        own: &OwnUrls,
+        port: u16,
+        is_signed: bool,
+    ) -> Option<String> {
+        let url = Written::new(&interface.url);
+        let is_path = url.origin.is_empty() && url.path.starts_with('/');
+        let is_private = url.reach() != Reach::Everywhere;
+        let is_callers = interface.url.starts_with(&self.base);
+
+        // A signature is given up only for a URL that would mislead.
+        let path = if is_signed && (!is_private || is_callers) {
+            return Some(interface.url.clone());
+        } else if is_path || own.is_origin(url) || (is_private && url.port() == port) {
+            own.below(url.path)
+        } else if self.is_own_name(url.authority) {
+            url.path
         } else {
-            return None;
+            return (!is_private).then(|| interface.url.clone());
         };
+
+        // gRPC has fixed paths, so it cannot be reached below the gateway's path for a service.
         let (_, place) = self.base.split_once("://")?;
-        Some(match scheme.to_ascii_lowercase().as_str() {
-            "" if !authority.is_empty() => place.split('/').next()?.to_owned(),
+        if interface.binding == "GRPC" && place.contains('/') {
+            return None;
+        }
+        Some(match url.scheme.to_ascii_lowercase().as_str() {
+            "" if !url.authority.is_empty() => {
+                format!("{place}{}", if place.contains(':') { "" } else { ":80" })
+            }
             "" | "http" | "https" => format!("{}{path}", self.base),
             other => format!("{other}://{place}{path}"),
         })
@@ -144,18 +160,43 @@ impl CardRequest {
     }
 }
 
+/// Returns the port that the server believes to have, which a container publishes under another.
+///
+/// The card has come over HTTP, so without other evidence it is that of an interface for HTTP.
+fn own_port(interfaces: &[Interface<'_>], own: &OwnUrls) -> u16 {
+    let urls =
+        interfaces.iter().map(|interface| (Written::new(&interface.url), &interface.binding));
+    let private = urls.filter(|(url, _)| url.reach() != Reach::Everywhere);
+    let likeliest =
+        private.min_by_key(|(url, binding)| (url.port() != own.port(), *binding == "GRPC"));
+    likeliest.map_or(own.port(), |(url, _)| url.port())
+}
+
 #[cfg(test)]
 mod tests {
     use homing_api::exposures;
+    use serde_json::{Value, json};
 
     use super::*;
 
     const BASE: &str = "http://127.0.0.1:7420/@worker/a2a";
 
-    fn relocated(target: &str, url: &str) -> Option<String> {
+    fn served(base: &str, target: &str, card: &Value) -> Value {
         let target = exposures::Target::Url { url: target.into() };
         let proxy = Proxy::new(&target, false, None).unwrap().unwrap();
-        CardRequest { base: BASE.into(), service: "a2a".parse().unwrap() }.url(url, &proxy)
+        let request = CardRequest { base: base.into(), service: "a2a".parse().unwrap() };
+        let new = request.card(&card.to_string(), &proxy.own);
+        new.map_or_else(|| card.clone(), |text| serde_json::from_str(&text).unwrap())
+    }
+
+    fn card(interfaces: &[(&str, &str)]) -> Value {
+        let one = |(binding, url): &(&str, &str)| json!({"url": url, "protocolBinding": binding});
+        json!({"name": "a", "supportedInterfaces": interfaces.iter().map(one).collect::<Value>()})
+    }
+
+    fn relocated(target: &str, url: &str) -> String {
+        let card = served(BASE, target, &card(&[("JSONRPC", url)]));
+        card["supportedInterfaces"][0]["url"].as_str().unwrap().to_owned()
     }
 
     #[test]
@@ -166,37 +207,57 @@ mod tests {
             ("HTTPS://[::]:9000/a?b=c", "/a?b=c"),
             ("http://app.localhost/a", "/a"),
             ("http://agent:9000/rpc", "/rpc"),
+            ("http://host.docker.internal:8080/rpc", "/rpc"),
+            ("http://172.17.0.2:9000/rpc", "/rpc"),
             ("http://foreign.invalid/rpc", "/rpc"),
             ("/api/a2a/weather", "/api/a2a/weather"),
             ("http://a2a.worker.agent.internal/agent/", "/agent/"),
             ("http://a2a.gpu.tag.agent.internal:80", ""),
         ] {
-            assert_eq!(relocated("http://agent:9000", url), Some(format!("{BASE}{path}")), "{url}");
+            assert_eq!(relocated("http://127.0.0.1:9000", url), format!("{BASE}{path}"), "{url}");
         }
-        assert_eq!(relocated("http://agent", "[::1]:50051").unwrap(), "127.0.0.1:7420");
-        assert_eq!(
-            relocated("http://agent", "ws://localhost/a").unwrap(),
-            format!("ws{}/a", &BASE[4..])
-        );
+        assert_eq!(relocated("http://agent", "ws://localhost/a"), format!("ws{}/a", &BASE[4..]));
     }
 
     #[test]
-    fn urls_that_lead_elsewhere_stay() {
+    fn urls_that_mean_the_same_everywhere_stay() {
         for url in [
             "https://agent.example/a2a",
-            "http://agent:9001/",
             "http://grpc.worker.agent.internal/",
             "http://localhost.example/",
             "http://localhost@agent.example/",
             "",
         ] {
-            assert_eq!(relocated("http://agent:9000", url), None, "{url}");
+            assert_eq!(relocated("http://agent:9000", url), url);
         }
     }
 
     #[test]
+    fn an_interface_that_the_service_does_not_reach_is_left_out() {
+        let host = "http://a2a.worker.agent.internal";
+        let both = card(&[("GRPC", "127.0.0.1:50051"), ("JSONRPC", "http://127.0.0.1:9999")]);
+        for target in ["http://127.0.0.1:9999", "http://127.0.0.1:8080"] {
+            assert_eq!(served(host, target, &both), card(&[("JSONRPC", host)]));
+        }
+
+        let (grpc, target) = (card(&[("GRPC", "[::]:50051")]), "http://127.0.0.1:50051");
+        assert_eq!(served(host, target, &grpc), card(&[("GRPC", "a2a.worker.agent.internal:80")]));
+        assert_eq!(served(BASE, target, &grpc), card(&[]));
+    }
+
+    #[test]
+    fn a_signed_card_changes_only_if_it_would_mislead() {
+        let signed = |url| json!({"name": "a", "skills": [], "url": url, "signatures": [{}]});
+        for url in ["http://a2a.worker.agent.internal/", BASE] {
+            assert_eq!(served(BASE, "http://agent:9000", &signed(url)), signed(url));
+        }
+        let unsigned = json!({"name": "a", "skills": [], "url": BASE, "signatures": []});
+        assert_eq!(served(BASE, "http://agent:9000", &signed("http://localhost:9000")), unsigned);
+    }
+
+    #[test]
     fn the_path_of_an_exposed_url_is_the_root_of_its_service() {
-        let below = |url| relocated("http://localhost:1/a2a/billing", url).unwrap();
+        let below = |url| relocated("http://localhost:1/a2a/billing", url);
         assert_eq!(below("http://localhost:1/a2a/billing"), BASE);
         assert_eq!(below("http://localhost:1/a2a/billing/v1"), format!("{BASE}/v1"));
         assert_eq!(below("http://a2a.b.agent.internal/a2a/billing"), format!("{BASE}/a2a/billing"));

@@ -275,7 +275,7 @@ async fn forward_screened(
     let state = &context.host.tools;
     let mut reader = None;
     if let Some(caller) = state.tasks_of(context.peer) {
-        match tasks::screen(&mut request, signs, caller).await {
+        match tasks::screen(&mut request, signs, caller, context).await {
             Ok(screened) => reader = screened,
             Err(refusal) => return own(*refusal),
         }

@@ -75,15 +75,6 @@ pub(super) fn has_foreign_origin<B>(request: &Request<B>) -> bool {
     request.headers().contains_key(ORIGIN) && !origin_of(request).is_some_and(is_ours)
 }
 
-/// Returns whether an authority means whichever machine it is used on.
-pub(super) fn is_local(authority: &str) -> bool {
-    Site::parse(authority).is_some_and(|site| {
-        let ip = site.ip().map(|ip| ip.to_canonical());
-        let is_local_ip = ip.is_some_and(|ip| ip.is_loopback() || ip.is_unspecified());
-        is_local_ip || site.host.rsplit('.').next() == Some("localhost")
-    })
-}
-
 fn is_same_origin<B>(request: &Request<B>) -> bool {
     let Some(page) = origin_of(request) else { return false };
     let host = host_of(request).and_then(|host| Site::parse(str::from_utf8(host).ok()?));

@@ -45,11 +45,13 @@ use super::limits::{
     CONNECT_TIMEOUT, HOPS_MAX, HTTP2_PROBE_TTL, IDLE_CONNECTIONS_MAX, PENDING_MAX,
 };
 use super::origin::{FOREIGN_ORIGIN, OwnName};
+use super::own_urls::OwnUrls;
 use super::places::Places;
 use super::probe::Upstream;
 use super::problem::problem;
 use super::query::{self, FixedQuery};
 use super::replay::ReplayStream;
+use super::rest_binding::RestBinding;
 use super::roots::FilteredBody;
 use super::secret::{self, HeaderFile};
 use super::{framing, headers};
@@ -89,12 +91,10 @@ pub(super) struct Proxy {
     requests: Places,
     scheme: Scheme,
     announced: AnnouncedPaths,
-    /// The path of the exposed URL, to which `/` maps. Empty for ports and sockets.
-    pub(super) base: String,
+    pub(super) own: OwnUrls,
+    pub(super) rest: RestBinding,
     /// The replacement `Host` and `Origin`, unless they are kept.
     local: Option<OwnName>,
-    /// The origins that the target may use for itself in redirects.
-    pub(super) origins: Vec<String>,
     header_file: Option<HeaderFile>,
     query: Option<FixedQuery>,
     /// The credentials in the URL, which are masked in responses.
@@ -183,9 +183,9 @@ impl Proxy {
             admission,
             speaks_http2: Mutex::default(),
             requests,
-            origins,
+            own: OwnUrls { origins, base },
+            rest: RestBinding::default(),
             scheme,
-            base,
             announced: AnnouncedPaths::default(),
             local,
             header_file: header_file.map(HeaderFile::new),
@@ -288,7 +288,13 @@ impl Proxy {
             Err(SendError::Http(error)) => return broken(&error),
         };
         let Some(mut response) = masked(request.mask, response) else { return compressed() };
-        headers::relocate(response.headers_mut(), &self.origins, self.base.trim_end_matches('/'));
+        if let Err(origin) = self.own.relocate(response.headers_mut(), &request.caller) {
+            let why = format!(
+                "the exposed program redirects to {origin}, which here would mean your own machine; \
+                 its owner can expose that server too, and have the program name it by its service"
+            );
+            return error_response(StatusCode::BAD_GATEWAY, "target_broken", &why);
+        }
         pass(response)
     }
 

@@ -36,6 +36,7 @@ pub(super) struct Record {
     calls: Arc<CallSource>,
     feed: Option<Box<Feed>>,
     is_head: bool,
+    removed: Option<super::task_owners::TasksRemoved>,
     sent: u64,
     /// The response is whole after this many bytes, though hyper may not read its body to the end.
     whole_after: Option<u64>,
@@ -59,6 +60,7 @@ impl Record {
             feed: request.headers().get(LAST_EVENT_ID).and_then(|_| Feed::resumed(calls, &call)),
             call: Some(call),
             received: Arc::default(),
+            removed: None,
             permit: calls.permit(),
             calls: calls.clone(),
             is_head: request.method() == Method::HEAD,
@@ -81,6 +83,7 @@ impl Record {
             self.whole_after.is_none() && guard::grpc_type(response.headers()).is_none();
         let Some(call) = &mut self.call else { return };
         call.status = Some(status.as_u16());
+        self.removed = response.extensions().get().cloned();
         if let Some(Refusal { denial, .. }) = response.extensions().get::<Refusal>() {
             call.rule = Some(denial.rule.clone());
         }
@@ -130,6 +133,7 @@ impl Drop for Record {
         let Some(call) = &mut self.call else { return };
         call.received_bytes = self.received.load(Ordering::Relaxed);
         call.sent_bytes = self.sent;
+        call.tasks_removed = self.removed.as_ref().is_some_and(|removed| removed.is_set());
         let was_left = self.may_leave && !self.calls.is_broken();
         if !was_left && self.whole_after.is_none_or(|all| self.sent < all) {
             call.on_cut();

@@ -28,6 +28,14 @@ pub(super) struct FilteredBody {
     end: Option<Option<Frame<Bytes>>>,
 }
 
+impl FilteredBody {
+    /// Returns the body of a request that has none.
+    pub(super) fn empty(budget: &super::inspection::Budget) -> Self {
+        let body = HeldBody::empty(budget);
+        Self { body, watcher: None, filter: None, observer: None, end: None }
+    }
+}
+
 /// Filters a request's body. Fails for an MCP message that the server would decode first.
 pub(super) fn of_request(
     request: Request<RequestBody>,

@@ -35,6 +35,8 @@ pub struct Scope<'a> {
     pub project: &'a Path,
     /// The variables of the importing shell.
     pub shell: &'a Variables,
+    /// The file's list of `inputs`, if it is one of VS Code.
+    pub inputs: &'a serde_json::Value,
     /// The folder at which `{file:PATH}` starts. Only opencode reads such files, and a project's
     /// entry for another assistant must not send one to its URL.
     pub key_folder: Option<&'a Path>,
@@ -102,6 +104,18 @@ impl Scope<'_> {
         is_variable.then_some((name, rest))
     }
 
+    /// Returns the answer to a prompt of VS Code. It keeps the user's own in the system's key store,
+    /// so a variable stands in for that.
+    fn input(&self, id: &str) -> Result<String, ApiError> {
+        let name = id.to_uppercase().replace(|c: char| !c.is_ascii_alphanumeric(), "_");
+        let prompt = self.inputs.as_array().into_iter().flatten().find(|input| input["id"] == id);
+        let default = prompt.and_then(|prompt| prompt["default"].as_str());
+        self.variable(&name).or_else(|error| {
+            let unanswered = || error.why(format!("that stands in for the input {id}"));
+            default.map(str::to_owned).ok_or_else(unanswered)
+        })
+    }
+
     fn resolve(&self, reference: &str) -> Result<String, ApiError> {
         if let Some((path, folder)) = reference.strip_prefix("file:").zip(self.key_folder) {
             let text = text_file::read(&folder.join(self.path(path)?), KEY_BYTES_MAX);
@@ -122,10 +136,7 @@ impl Scope<'_> {
             ("", "userHome") => self.variable("HOME"),
             ("", "pathSeparator" | "/") => Ok("/".to_owned()),
             ("" | "env", name) if is_name(name) => self.variable(name),
-            // VS Code keeps the answers to its prompts in the system's key store.
-            ("input", id) => self
-                .variable(&id.to_uppercase().replace(|c: char| !c.is_ascii_alphanumeric(), "_"))
-                .map_err(|error| error.why(format!("that stands in for the input {id}"))),
+            ("input", id) => self.input(id),
             _ => Err(ApiError::new(
                 Code::Usage,
                 "it has a reference that only its assistant can fill in",

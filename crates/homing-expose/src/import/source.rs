@@ -71,6 +71,12 @@ impl Source {
         Ok(Self { project: project(&file), file, dialect, entries, folders, document })
     }
 
+    /// Returns the prompts of a VS Code file. Its settings and workspaces have them under `mcp`.
+    pub fn inputs(&self) -> &Value {
+        let places = ["/inputs", "/mcp/inputs", "/settings/mcp/inputs"];
+        places.iter().find_map(|place| self.document.pointer(place)).unwrap_or(&Value::Null)
+    }
+
     /// Returns whether the user is in this project.
     pub fn is_current(&self, project: &Path) -> bool {
         self.folders.iter().any(|folder| folder == project)

@@ -38,6 +38,8 @@ pub struct TrustIssuer {
     pub keys: Option<String>,
     /// The URL of that set, if it is not to be found by discovery.
     pub keys_url: Option<String>,
+    /// The audience of the tokens, if it is not `homing:` and the fleet's ID.
+    pub audience: Option<String>,
     /// Further certificate authorities, as PEM.
     pub authorities: Option<String>,
     /// Whether and how it is carried out.
@@ -206,6 +208,10 @@ fn issuer(invitation: PublicKey, request: &TrustIssuer) -> Result<Issuer, ApiErr
         );
     }
     issuer.keys_url.clone_from(&request.keys_url);
+    if request.audience.as_ref().is_some_and(|audience| audience.trim().is_empty()) {
+        return Err(usage("the audience is empty", "give the value of the tokens' claim aud"));
+    }
+    issuer.audience.clone_from(&request.audience);
     if let Some(pem) = &request.authorities {
         let pem = homing_types::text::decode_pem(pem.as_bytes());
         let certificates = CertificateDer::pem_slice_iter(pem.as_bytes()).flatten();
@@ -264,7 +270,7 @@ fn describe(ledger: &Ledger, issuer: &Issuer) -> Option<IssuerRule> {
         fleet: ledger.name().clone(),
         id: key.to_string(),
         issuer: issuer.url.clone(),
-        audience: audience(ledger.id()),
+        audience: audience(ledger.id(), issuer),
         claims: issuer.claims.iter().map(|(name, value)| format!("{name}={value}")).collect(),
         tags: invitation.tags.clone(),
         name: invitation.names.as_ref().map(ToString::to_string),

@@ -7,7 +7,7 @@ use homing_api::{ApiError, Code};
 use homing_os::{pasted, text_file};
 use zeroize::Zeroizing;
 
-use super::code::{JoinCode, audience};
+use super::code::JoinCode;
 use super::limits::TOKEN_BYTES_MAX;
 
 /// The variable that holds an OIDC token; [`TOKEN_FILE_VARIABLE`] takes precedence.
@@ -77,9 +77,9 @@ impl Application {
 
     fn unusable(&self, message: &str) -> ApiError {
         ApiError::new(Code::Usage, message).hint(format!(
-            "set {TOKEN_FILE_VARIABLE} to a file with a token for the audience {}, or \
-             {TOKEN_VARIABLE} to the token itself",
-            audience(self.code.ledger().id())
+            "set {TOKEN_FILE_VARIABLE} to a file with a token for the rule's audience (by default \
+             homing:{}), or {TOKEN_VARIABLE} to the token itself",
+            self.code.ledger().id()
         ))
     }
 }

@@ -30,9 +30,9 @@ struct Encoded {
     relays: Vec<RelayRef>,
 }
 
-/// Returns the audience that a token for this fleet must name.
-pub(super) fn audience(fleet: FleetId) -> String {
-    format!("homing:{fleet}")
+/// Returns the audience that a token for a rule of this fleet must name.
+pub(super) fn audience(fleet: FleetId, rule: &homing_types::fleet::Issuer) -> String {
+    rule.audience.clone().unwrap_or_else(|| format!("homing:{fleet}"))
 }
 
 impl JoinCode {

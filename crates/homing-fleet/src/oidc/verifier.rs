@@ -184,7 +184,7 @@ impl Verifier {
         };
         claims::check_owner(&issuer)
             .map_err(|why| Decision::Refused(format!("the rule is unsafe: {why}")))?;
-        let audience = audience(fleet);
+        let audience = audience(fleet, &issuer);
         token.check(self.agent.now().wall, &issuer.url, &audience).map_err(refuse_token)?;
         let token = self.caches.verify(&issuer, &audience, &token).await?;
         claims::check(&issuer, &token.claims).map_err(refuse_token)?;

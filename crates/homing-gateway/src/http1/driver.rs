@@ -16,8 +16,14 @@ use crate::repoll::repolled;
 /// A handle to a connection, which lives as long as its task.
 pub(super) struct Driver(Weak<Mutex<State>>);
 
-/// A request's turn at polling the connection. Dropping it hands the connection back to its task.
-pub(super) struct Turn(Driver);
+/// A request's turn at polling the connection.
+///
+/// Dropping it before [`Turn::end`] closes the connection. hyper would first finish writing the
+/// abandoned request, and so hold its body for as long as a server hangs.
+pub(super) struct Turn {
+    driver: Driver,
+    has_ended: bool,
+}
 
 struct State {
     /// `None` once it has ended.
@@ -38,7 +44,7 @@ impl Driver {
     }
 
     pub(super) fn turn(&self) -> Turn {
-        Turn(Self(self.0.clone()))
+        Turn { driver: Self(self.0.clone()), has_ended: false }
     }
 }
 
@@ -52,8 +58,13 @@ impl Turn {
         .await;
     }
 
+    /// Hands the connection back to its task.
+    pub(super) fn end(mut self) {
+        self.has_ended = true;
+    }
+
     pub(super) fn poll(&self, cx: &mut Context<'_>) {
-        if let Some(state) = self.0.0.upgrade() {
+        if let Some(state) = self.driver.0.upgrade() {
             let _ = state.lock().poll(cx);
         }
     }
@@ -61,7 +72,12 @@ impl Turn {
 
 impl Drop for Turn {
     fn drop(&mut self) {
-        if let Some(task) = self.0.0.upgrade().and_then(|state| state.lock().task.clone()) {
+        let Some(state) = self.driver.0.upgrade() else { return };
+        let (_abandoned, task) = {
+            let mut state = state.lock();
+            (state.connection.take_if(|_| !self.has_ended), state.task.clone())
+        };
+        if let Some(task) = task {
             task.wake();
         }
     }

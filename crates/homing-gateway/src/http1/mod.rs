@@ -52,7 +52,9 @@ impl Http1Sender {
             turn.poll(cx);
             response.poll_unpin(cx)
         });
-        sent.await.map_err(|error| Unanswered {
+        let sent = sent.await;
+        turn.end();
+        sent.map_err(|error| Unanswered {
             is_unprocessed: error.message().is_some(),
             cause: error.into_error(),
         })

@@ -79,6 +79,9 @@ fn put_outgoing(t: &Transaction<'_>, message: &Outgoing) -> rusqlite::Result<()>
             set_meta(t, &key, &format!("{id} named {name} {}", json!(meaning)))?
         }
         Placement::Delivered(inbox) => set_meta(t, &key, &format!("{id} delivered {}", inbox.0))?,
+        Placement::Failed { why, bytes } => {
+            set_meta(t, &key, &format!("{id} failed {why} {bytes}"))?
+        }
     }
     let source = message.source.as_ref();
     run(
@@ -112,6 +115,7 @@ fn placement_of(text: &str, id: MessageId) -> Option<Placement> {
         "movable" => Placement::Movable(Addressee::Tag(to.parse().ok()?, from_str(meant).ok()?)),
         "named" => Placement::Movable(Addressee::Name(to.parse().ok()?, from_str(meant).ok()?)),
         "delivered" => Placement::Delivered(InboxId(to.parse().ok()?)),
+        "failed" => Placement::Failed { why: to.to_owned(), bytes: meant.parse().ok()? },
         _ => return None,
     })
 }

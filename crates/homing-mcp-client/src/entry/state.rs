@@ -46,6 +46,7 @@ impl Entry {
     /// Creates the server for a daemon, which need not be running.
     #[must_use]
     pub fn new(client: Client, capacity: Option<Capacity>, own_entries: Vec<String>) -> Arc<Self> {
+        let client = client.keep_connections();
         Arc::new_cyclic(|entry: &Weak<Self>| {
             let entry = entry.clone();
             let listener = move |server: &str, message: Message| {

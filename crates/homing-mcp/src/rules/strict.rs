@@ -20,6 +20,8 @@ const ENVELOPE_KEYS: [&str; 6] = ["jsonrpc", "id", "method", "params", "result",
 /// The [`folded`] keys that can make an object a call. `serde_json` reads the string under the second
 /// as JSON if it has its feature `raw_value`, which `axum` turns on.
 const CALL_KEYS: [&str; 2] = ["method", "serdejsonprivaterawvalue"];
+/// The length up to which an invalid ID is still read, so that a refusal can repeat it.
+const INVALID_ID_BYTES_MAX: usize = 256;
 
 /// Why a request cannot be judged.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
@@ -157,6 +159,12 @@ impl<'a> Message<'a> {
             return Err(Doubt::Shape);
         }
         let id = members.get("id").filter(|_| !is_reply);
+        // No valid ID is an array or an object, and as a `Value` one can take sixty times its length.
+        if id.is_some_and(|id| {
+            id.get().starts_with(['[', '{']) && id.get().len() > INVALID_ID_BYTES_MAX
+        }) {
+            return Err(Doubt::Shape);
+        }
         let id = id.map(|id| serde_json::from_str::<Value>(id.get())).transpose();
         let id = id.map_err(|_| Doubt::Shape)?;
         let need = match &method {

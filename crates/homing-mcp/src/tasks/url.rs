@@ -9,12 +9,17 @@ use super::screen::{Role, Screen, TASK, folded};
 const IN_PATH: &AsciiSet =
     &NON_ALPHANUMERIC.remove(b'/').remove(b':').remove(b'-').remove(b'_').remove(b'.');
 
+/// Returns the segments of a path, without what some servers ignore in them.
+pub fn words_of_path(path: &str) -> Vec<String> {
+    let plain = decoded(path);
+    let segments = plain.split('/').filter_map(|segment| segment.split(';').next());
+    segments.map(folded).filter(|word| !word.is_empty()).collect()
+}
+
 impl Screen<'_> {
     /// Screens a path and its query, and returns them joined.
     pub fn url(&mut self, path: &str, query: Option<&str>) -> Option<String> {
-        let plain = decoded(path);
-        let segments = plain.split('/').filter_map(|it| it.split(';').next());
-        let words: Vec<_> = segments.map(folded).filter(|it| !it.is_empty()).collect();
+        let words = words_of_path(path);
         match words.last()?.as_str() {
             "messagesend" | "messagestream" => self.on_method("SendMessage"),
             "tasks" => self.on_method("ListTasks"),

@@ -33,9 +33,10 @@ pub(super) async fn refuse(
 fn check_query(operation: &Operation, request: &Request) -> Result<(), ApiError> {
     let given: Vec<(String, String)> = parameters(Query::try_from_uri(request.uri()))?;
     let is_listed = |name: &str| operation.query.iter().any(|q| q.trim_matches(['[', ']']) == name);
-    // Only `homing forward` sends this one, so the table does not offer it to the SDKs.
+    // Only `homing forward` sends these, so the table does not offer them to the SDKs.
     let is_connect = operation.path == homing_api::operations::CONNECT;
-    let is_known = |name: &str| is_listed(name) || (is_connect && name == "forward");
+    let is_known =
+        |name: &str| is_listed(name) || (is_connect && matches!(name, "forward" | "shared"));
     match given.iter().find(|(name, _)| !is_known(name)) {
         Some((name, _)) => Err(refusal(operation, &format!("has no query parameter {name:?}"))),
         None => Ok(()),

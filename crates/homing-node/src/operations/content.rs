@@ -63,10 +63,14 @@ impl Node {
     /// Removes stored content.
     ///
     /// # Errors
-    /// `already_exists` while it is being downloaded.
+    /// `already_exists` while it is being downloaded; `would_undo` for a last copy, without consent.
     pub async fn remove_content(&self, request: RemoveContentRequest) -> Result<Done, ApiError> {
-        let changed = self.shared.content.drop_content(request.cid).await?;
-        Ok(Done::new(changed))
+        let mut plan = self.plan_removal(request.cid).await?;
+        if plan.goes_ahead(&request.apply)? {
+            let was_stored = self.shared.content.drop_content(request.cid).await?;
+            plan.note_unforeseen(was_stored, &format!("remove the parts of {}", request.cid));
+        }
+        Ok(Done::after(plan))
     }
 
     pub(crate) async fn identify_path(

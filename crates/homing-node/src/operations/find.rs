@@ -2,15 +2,17 @@
 //!
 //! ```text
 //! each fleet's roster ──┐
-//! known records ────────┼─► an index for this search ─► federated search ─► present members, others
+//! known records ────────┼─► the agent's own index ────► federated search ─► present members, others
 //! cards, if no registry ┘
 //! ```
 //! A node that is a registry searches its own index instead. The hosts of matching tools are added.
 
+mod index;
 mod tools;
 
+pub(crate) use index::SearchIndex;
+
 use std::collections::BTreeSet;
-use std::path::Path;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -20,7 +22,6 @@ use homing_api::{ApiError, Code, Stamp};
 use homing_core::io::FleetView;
 use homing_discovery::registry::{self, NodeNetwork, members};
 use homing_fleet::roster;
-use homing_registry::cards::{Fetcher, FetcherConfig};
 use homing_registry::http::{Registry, Settings};
 use homing_registry::limits::HITS_MAX;
 use homing_registry::listing::fleet_tag;
@@ -73,15 +74,13 @@ impl Node {
         let rosters = self.rosters(fleets).await?;
         let began = self.now().mono;
         let timeout = Duration::from_millis(timeout_ms.min(TIMEOUT_MAX_MS));
-        let dir;
-        let temporary;
+        let own;
         let index: &Registry = if let Some(role) = &self.shared.registry {
             role.registry.ingest_all(rosters.records.clone()).await;
             &role.registry
         } else {
-            dir = tempfile::tempdir().map_err(|e| failed(&e))?;
-            temporary = self.temporary_index(dir.path(), &rosters).await?;
-            &temporary
+            own = self.own_index(&rosters).await?;
+            &own.0
         };
         let searching = async {
             if self.shared.registry.is_none() {
@@ -145,14 +144,11 @@ impl Node {
         Ok(Rosters { members: Arc::new(all), ..rosters })
     }
 
-    /// Builds an index of the members and the agent's known records for a single search.
-    async fn temporary_index(&self, dir: &Path, rosters: &Rosters) -> Result<Registry, ApiError> {
-        let storage = SqliteStorage::open(dir.join("index.db")).map_err(|e| failed(&e))?;
-        let network = NodeNetwork::for_search(&self.shared.dialer, rosters.members.clone());
-        let cards = self.shared.found_cards.get_or_init(|| Fetcher::new(FetcherConfig::default()));
-        let settings =
-            Settings { peers: self.shared.config.registry.peers.clone(), ..Settings::default() };
-        let index = Registry::new(Arc::new(storage), Arc::new(network), cards.clone(), settings);
+    /// Returns an index of the members and the agent's known records, and the folder that holds it.
+    async fn own_index(
+        &self,
+        rosters: &Rosters,
+    ) -> Result<(Registry, Arc<tempfile::TempDir>), ApiError> {
         let mut records = registry::known(&self.shared.agent).await;
         if rosters.members.has_fleets() {
             // Gossip also brings the members of other fleets on the same relay, with their tags.
@@ -164,8 +160,14 @@ impl Node {
             });
         }
         records.extend(rosters.records.iter().cloned());
-        index.index(records).await;
-        Ok(index)
+
+        let network =
+            Arc::new(NodeNetwork::for_search(&self.shared.dialer, rosters.members.clone()));
+        let settings =
+            Settings { peers: self.shared.config.registry.peers.clone(), ..Settings::default() };
+        let open =
+            |storage: Arc<SqliteStorage>, cards| Registry::new(storage, network, cards, settings);
+        self.shared.search_index.update(records, &rosters.members, open).await
     }
 
     /// Lists the other members that offer `services` and have no registry to keep their cards.
@@ -228,10 +230,6 @@ fn unsearched(
         why: Some("its card was not searched".to_owned()),
     };
     missing.filter(|id| !unfit.contains(id)).take(SILENT_SHOWN_MAX).map(describe).collect()
-}
-
-fn failed(error: &dyn std::fmt::Display) -> ApiError {
-    ApiError::new(Code::Internal, "the search index failed").why(error.to_string())
 }
 
 fn found(answer: &Value) -> Option<Found> {

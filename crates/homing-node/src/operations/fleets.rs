@@ -44,10 +44,17 @@ impl Node {
     ///
     /// # Errors
     /// Fails only if the node has stopped.
-    pub async fn fleets(&self) -> Result<FleetList, ApiError> {
+    pub async fn fleets(
+        &self,
+        query: &homing_api::documents::FleetQuery,
+    ) -> Result<FleetList, ApiError> {
         let mut fleets = Vec::new();
         for fleet in self.fleet_monitor().refresh().await? {
-            let members = self.roster(&fleet).await.map_or(0, |roster| roster.len());
+            let members = if query.brief {
+                0
+            } else {
+                self.roster(&fleet).await.map_or(0, |roster| roster.len())
+            };
             fleets.push(view::fleet(&fleet, &Keyring::of(self.home()), members));
         }
         Ok(FleetList { schema: Schema::new(), fleets })

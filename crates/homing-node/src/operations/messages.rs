@@ -17,7 +17,7 @@ use homing_control::agent::{blocking, expect_answer, peer_ref, tag_ref};
 use homing_core::access::Relation;
 use homing_core::io::{
     Draft, Incoming, MessageCommand, MessageKind, Obstacle, Outgoing, OutgoingState, PeerRef,
-    Subscription,
+    Placement, Subscription,
 };
 use homing_core::messages::limits::{LIFETIME, LIFETIME_MAX};
 use homing_core::messages::wire::file_offer;
@@ -103,7 +103,7 @@ impl Node {
         .await?
     }
 
-    /// Lists undelivered messages.
+    /// Lists the messages that wait, and those that were given up.
     ///
     /// # Errors
     /// If the agent has stopped.
@@ -118,7 +118,12 @@ impl Node {
         for (message, state, obstacle) in held {
             messages.push(self.outbox_entry(&message, state, obstacle).await?);
         }
-        Ok(OutboxList { schema: Schema::new(), messages })
+        let given_up = |agent: &Agent| -> Vec<_> { agent.failed_messages().cloned().collect() };
+        let mut failed = Vec::new();
+        for message in self.query(given_up).await? {
+            failed.push(self.outbox_entry(&message, OutgoingState::Waiting, None).await?);
+        }
+        Ok(OutboxList { schema: Schema::new(), messages, failed })
     }
 
     /// Returns the delivery state of a message.
@@ -128,7 +133,10 @@ impl Node {
     pub async fn outbox_message(&self, id: MessageId) -> Result<OutboxMessage, ApiError> {
         let now = self.now();
         let held = move |agent: &Agent| {
-            agent.outgoing(id).map(|(m, state)| (m.clone(), state, agent.obstacle(now, m)))
+            let waiting =
+                agent.outgoing(id).map(|(m, state)| (m.clone(), state, agent.obstacle(now, m)));
+            let failed = || agent.failed_messages().find(|message| message.parcel.id == id);
+            waiting.or_else(|| Some((failed()?.clone(), OutgoingState::Waiting, None)))
         };
         let held = self.query(held).await?;
         self.shared.agent.saved(Subject::Messages).await?;
@@ -175,7 +183,10 @@ impl Node {
             OutgoingState::Fetching => (DeliveryState::Fetching, None),
             OutgoingState::NoSpace => (DeliveryState::Refused, Some("disk_full")),
         };
-        let offer = file_offer(&parcel.body).filter(|_| parcel.kind == MessageKind::File);
+        let (state, why, size_bytes) = match &message.placement {
+            Placement::Failed { why, bytes } => (DeliveryState::Failed, Some(why.as_str()), *bytes),
+            _ => (state, why, parcel.summary().bytes),
+        };
         Ok(OutboxMessage {
             schema: Schema::new(),
             id: parcel.id,
@@ -186,7 +197,7 @@ impl Node {
             topic: parcel.topic.clone(),
             created: Some(Stamp(parcel.created)),
             expires: Some(Stamp(message.expires)),
-            size_bytes: offer.map_or(parcel.body.len() as u64, |offer| offer.size),
+            size_bytes,
             fetched_bytes: self.shared.message_state.fetched(parcel.id),
         })
     }
@@ -263,14 +274,32 @@ impl Node {
     /// Publishes an event to a topic's subscribers.
     ///
     /// # Errors
-    /// `usage` if the text is too long, or holds a secret.
+    /// `usage` if the text is too long, or holds a secret. `limit_reached` if a subscriber's queue is
+    /// full; the other subscribers still get the event.
     pub async fn publish(&self, request: PublishRequest) -> Result<Published, ApiError> {
         let PublishRequest { topic, text } = request;
         let body = self.checked_body(text, std::convert::identity).await?;
-        let command = MessageCommand::Publish { topic, body };
+        let command = MessageCommand::Publish { topic: topic.clone(), body };
         let answer = self.command("the event", Command::Messages(command)).await?;
-        expect_answer!(Answer::Published { peers } = answer);
-        Ok(Published { schema: Schema::new(), peers: peers as u64 })
+        expect_answer!(Answer::Event(publication) = answer);
+        let Some(first) = publication.missed_by.first() else {
+            return Ok(Published { schema: Schema::new(), peers: publication.queued as u64 });
+        };
+
+        let mut names = Vec::new();
+        for peer in &publication.missed_by {
+            names.push(self.summary(*peer).await?.label());
+        }
+        let message = format!("the event cannot be kept for {}", names.join(", "));
+        let why = format!(
+            "the outbox has no room, so a gap is reported there instead; subscribers that do get the \
+             event: {}",
+            publication.queued
+        );
+        Err(ApiError::new(Code::LimitReached, message).why(why).hint(format!(
+            "let it read its events, or end its subscription: {HOMING} topic drop {topic} --subscriber {}",
+            first.fmt_short()
+        )))
     }
 
     /// Starts or ends a persistent subscription.
@@ -278,7 +307,15 @@ impl Node {
     /// # Errors
     /// `limit_reached` for too many topics.
     pub async fn keep_topic(&self, request: KeepRequest) -> Result<Done, ApiError> {
-        let command = MessageCommand::Keep(request.topic, request.keep);
+        let command = match (&request.subscriber, request.keep) {
+            (None, keep) => MessageCommand::Keep(request.topic, keep),
+            (Some(peer), false) => {
+                MessageCommand::DropSubscriber(self.identify(peer).await?, request.topic)
+            }
+            (Some(_), true) => {
+                return Err(ApiError::new(Code::Usage, "only a peer itself can subscribe"));
+            }
+        };
         self.done("the topic", Command::Messages(command)).await
     }
 
@@ -301,7 +338,8 @@ impl Node {
 
     pub(crate) async fn inbox_message(&self, message: Incoming) -> Result<InboxMessage, ApiError> {
         let Incoming { from, parcel, received, file, .. } = message;
-        let text = String::from_utf8(parcel.body.clone()).ok();
+        let missed = parcel.missed();
+        let text = String::from_utf8(parcel.body.clone()).ok().filter(|_| missed.is_none());
         let json = text.as_deref().filter(|_| parcel.kind == MessageKind::Json);
         let json = json.and_then(|text| text.parse().ok());
         let is_file = parcel.kind == MessageKind::File;
@@ -316,6 +354,7 @@ impl Node {
             received: Stamp(received),
             text: text.filter(|_| json.is_none() && !is_file),
             json,
+            missed,
             file: offer.zip(file).map(|(offer, path)| ReceivedFile {
                 name: offer.name,
                 size_bytes: offer.size,
@@ -340,5 +379,6 @@ fn kind_of(kind: MessageKind) -> BodyKind {
         MessageKind::Json => BodyKind::Json,
         MessageKind::File => BodyKind::File,
         MessageKind::Event => BodyKind::Event,
+        MessageKind::Gap => BodyKind::Gap,
     }
 }

@@ -134,7 +134,8 @@ impl Node {
         text.counter("links_dead_total", "Links that timed out.", c.links_dead);
         text.counter("dials_total", "Attempts to connect.", c.dials);
         text.counter("dials_failed_total", "Failed connection attempts.", c.dials_failed);
-        text.counter("messages_shed_total", "Messages dropped by rate limits.", c.messages_shed);
+        let shed = c.messages_shed + c.mail_shed + c.references_shed;
+        text.counter("messages_shed_total", "Messages dropped by rate limits.", shed);
         let (accepted, refused) = (c.statements_accepted, c.statements_refused);
         text.counter("statements_accepted_total", "Trust statements accepted.", accepted);
         text.counter("statements_refused_total", "Trust statements refused.", refused);

@@ -22,6 +22,7 @@ mod gossip;
 mod joining;
 mod keys;
 mod lab;
+mod last_copies;
 mod lookup;
 mod messages;
 mod metrics;
@@ -37,6 +38,8 @@ mod tools;
 mod trust;
 mod trust_plan;
 mod versions;
+
+pub(crate) use find::SearchIndex;
 
 use homing_api::documents::PeerStatus;
 use homing_api::network::NetworkFacts;

@@ -18,15 +18,15 @@ use homing_dht::Mode;
 use homing_dht::mode::SETTING_NAME;
 use homing_home::outgoing::Excludes;
 use homing_types::reference::content_path;
-use homing_types::{ReferenceName, Seq};
+use homing_types::{ContentId, ReferenceName, Seq};
 
 use super::references::reference_name;
 use crate::node::Node;
 
-/// How long a second name waits for its keepers without being asked to.
+/// How long a second name waits for its keepers if it is not to wait for their copies.
 const NAMING_WAIT: Duration = Duration::from_secs(5);
 
-/// How long `--wait` waits for the log keepers. The version's own keepers have its entry anyway.
+/// How long a publication waits for the log keepers. The version's own keepers have its entry anyway.
 const LOG_KEEPER_WAIT: Duration = Duration::from_secs(2);
 
 /// The progress of a publication's two long stages.
@@ -65,12 +65,13 @@ impl Node {
             lifetime_s: request.lifetime_s,
             ttl_s: request.ttl_s,
             keepers: request.keepers,
+            no_wait: request.no_wait,
             ..Default::default()
         };
         self.publish_content(full).await
     }
 
-    /// Publishes a file, a folder or a value, and waits for its keepers if the request says so.
+    /// Publishes a file, a folder or a value, and waits for its keepers unless the request says not to.
     ///
     /// # Errors
     /// Those of [`Self::publish_reference`] and [`Self::add_content`], or why a copy is missing.
@@ -131,6 +132,7 @@ impl Node {
             return Err(ApiError::new(Code::Usage, format!("{name} has no keepers to wait for"))
                 .hint("name them, such as --keepers tag:store"));
         }
+        let waits = keepers.is_some() && !request.no_wait;
         let mut chosen = None;
         let mut agents = None;
         if let Some(keepers) = &new_keepers {
@@ -139,7 +141,7 @@ impl Node {
             agents = Some(content.agents_among(keepers).await?);
         }
         let (value, draft) = self.value_of(&name, &request, meters).await?;
-        if let (Some(keepers), Some(cid), true) = (&keepers, content_in(&value), request.wait) {
+        if let (Some(keepers), Some(cid), true) = (&keepers, content_in(&value), waits) {
             let copied = content.copy_ahead(name.as_str(), cid, keepers, &meters.copying).await;
             chosen = Some(copied.map_err(|error| not_published(&name, error))?);
         }
@@ -166,7 +168,7 @@ impl Node {
             Ok::<_, ApiError>(view)
         });
         let view = view.await??;
-        if request.wait {
+        if waits {
             self.until_logged(&view, signed_after).await?;
             let logs = tokio::time::timeout(LOG_KEEPER_WAIT, self.shared.history.flush(false));
             tokio::join!(content.await_copies(&view, &meters.copying), logs).0?;
@@ -236,6 +238,7 @@ impl Node {
         let request = PublishContent {
             name: name.to_owned(),
             value: Some(legacy.reference.record.value_text()),
+            no_wait: true,
             ..Default::default()
         };
         let adopts = legacy.reference.binding.as_ref().map(|binding| binding.sequence);
@@ -284,6 +287,21 @@ impl Node {
         Ok(Some(keepers))
     }
 
+    /// Fails if a folder without files would replace another version, as when a volume is not mounted.
+    async fn refuse_to_empty(
+        &self,
+        name: &ReferenceName,
+        path: &str,
+        empty: ContentId,
+    ) -> Result<(), ApiError> {
+        let key = ReferenceKey::Bound { owner: self.node_id(), name: name.clone() };
+        let current = self.query(move |agent| agent.known_reference(&key)).await?;
+        let is_safe = current.is_none_or(|current| {
+            current.is_withdrawn() || content_in(&current.record.value_text()) == Some(empty)
+        });
+        if is_safe { Ok(()) } else { Err(PublishContent::empty_folder(name.as_str(), path)) }
+    }
+
     /// Stores the request's file or folder if it has one, and returns the value to publish.
     async fn value_of(
         &self,
@@ -296,6 +314,9 @@ impl Node {
             (Some(path), None) => {
                 let what = self.selection(path.clone(), request.exclude.clone());
                 let draft = content.draft_version(what, &meters.storing).await?;
+                if draft.review.files == 0 && !request.force {
+                    self.refuse_to_empty(name, path, draft.added.cid).await?;
+                }
                 meters.review.get_or_init(|| draft.review.clone());
                 (draft.added.cid.to_string(), Some(draft))
             }
@@ -339,5 +360,8 @@ fn check_lifetime(request: &PublishContent) -> Result<(), ApiError> {
 fn not_published(name: &ReferenceName, mut cause: ApiError) -> ApiError {
     let why = cause.message_with_cause();
     cause.message = format!("{name} was not published, because a copy is missing");
-    cause.why(why)
+    let anyway = "to publish without that copy, add --no-wait";
+    let hint =
+        cause.hint.take().map_or_else(|| anyway.to_owned(), |hint| format!("{hint}; {anyway}"));
+    cause.why(why).hint(hint)
 }

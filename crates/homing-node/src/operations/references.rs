@@ -6,9 +6,9 @@ use data_encoding::BASE64;
 use homing_api::agent::Done;
 use homing_api::references::{
     KeepReference, Keeper, Reference as ApiReference, ReferenceList, ReferenceRecord,
-    ReferenceResolution, ReferenceState, ResolveReference, TakeReference,
+    ReferenceResolution, ReferenceState, ResolveReference, TakeReference, WithdrawRequest,
 };
-use homing_api::{ApiError, Code, HOMING, Schema, Stamp};
+use homing_api::{ApiError, Code, HOMING, Plan, Schema, Stamp};
 use homing_content::content::keepers::content_in;
 use homing_control::agent::expect_answer;
 use homing_control::reference_watch::state_of;
@@ -51,13 +51,32 @@ impl Node {
     /// Withdraws a reference and retires its key.
     ///
     /// # Errors
-    /// `not_found`.
-    pub async fn withdraw_reference(&self, name: &str) -> Result<ApiReference, ApiError> {
-        let command = ReferenceCommand::Withdraw(reference_name(name)?);
-        self.has_reference(&reference_name(name)?).await?;
-        let view = self.reference_command(name, command).await?;
-        self.shared.content.on_published(&view, None, None).await?;
-        self.reference_of(&view).await
+    /// `not_found`; `would_undo` if that deletes its content, without consent.
+    pub async fn withdraw_reference(
+        &self,
+        request: &WithdrawRequest,
+    ) -> Result<ApiReference, ApiError> {
+        let name = reference_name(&request.name)?;
+        self.has_reference(&name).await?;
+        let key = ReferenceKey::Bound { owner: self.node_id(), name: name.clone() };
+        let plan =
+            self.plan_release(&key, format!("withdraw {name}, and retire its IPNS name")).await?;
+
+        let view = if plan.goes_ahead(&request.apply)? {
+            let view =
+                self.reference_command(&request.name, ReferenceCommand::Withdraw(name)).await?;
+            self.shared.content.on_published(&view, None, None).await?;
+            view
+        } else {
+            let now = self.now();
+            let find = move |agent: &homing_core::Agent| {
+                agent.references(now).into_iter().find(|view| view.key == key)
+            };
+            let unknown =
+                || ApiError::new(Code::NotFound, format!("this agent has no reference {name}"));
+            self.query(find).await?.ok_or_else(unknown)?
+        };
+        Ok(ApiReference { plan: Some(plan), ..self.reference_of(&view).await? })
     }
 
     /// Starts or stops keeping another agent's reference available.
@@ -69,9 +88,19 @@ impl Node {
             Some(key) => key,
             None => self.reference_key(&request.reference).await?,
         };
-        if request.keep {
+        let mut plan = if request.keep {
             self.expect_reference(&request.reference, &key).await?;
+            Plan::on(&())
+        } else {
+            self.plan_release(&key, format!("stop keeping {}", request.reference)).await?
+        };
+        let keeping = format!("keep {}", request.reference);
+        if !plan.goes_ahead(&request.apply)? {
+            let kept = self.kept_as(&request.reference).await?;
+            plan.note_unforeseen(request.keep && kept.is_none(), &keeping);
+            return Ok(Done::after(plan));
         }
+
         let command = ReferenceCommand::Keep { key: key.clone(), keep: request.keep };
         let answer = self.command(&request.reference, Command::Reference(command)).await?;
         if request.keep {
@@ -79,8 +108,8 @@ impl Node {
         } else {
             self.shared.content.stop_keeping(&key).await?;
         }
-        let changed = !matches!(answer, Answer::Done { changed: false });
-        Ok(Done::new(changed))
+        plan.note_unforeseen(!matches!(answer, Answer::Done { changed: false }), &keeping);
+        Ok(Done::after(plan))
     }
 
     /// Finds a kept reference as the list shows it, since its owner may have left the fleet.
@@ -446,13 +475,14 @@ impl Node {
         };
         let record = view.reference.as_ref().map(|r| &r.record);
         let content = record.and_then(|record| content_in(&record.value_text()));
-        let is_uncopied = self.shared.content.has_keepers(view)
-            && keepers.iter().all(|it| it.holds_until.is_none());
+        let has_copy = keepers.iter().any(|keeper| keeper.holds_until.is_some());
         // Copies of the record alone do not make content outlive its owner.
         let state = match (state_of(view, now.wall), content) {
-            (ReferenceState::Ok, Some(_)) if is_uncopied => ReferenceState::Alone,
+            (ReferenceState::Ok, Some(_)) if !has_copy && self.shared.content.has_keepers(view) => {
+                ReferenceState::Alone
+            }
             (ReferenceState::Ok, Some(cid))
-                if !view.own && !self.shared.content.has_all(cid).await =>
+                if !has_copy && !self.shared.content.has_all(cid).await =>
             {
                 ReferenceState::Unknown
             }
@@ -478,6 +508,7 @@ impl Node {
             replicas: view.replicas.map(|(kept, _)| kept as u64),
             replicas_asked: view.replicas.map(|(_, asked)| asked as u64),
             next: view.next.map(Stamp),
+            plan: None,
         })
     }
 
@@ -487,7 +518,11 @@ impl Node {
         while !open.is_empty() {
             let mut left = Vec::new();
             for reference in open {
-                let request = KeepReference { reference: reference.clone(), keep: true };
+                let request = KeepReference {
+                    reference: reference.clone(),
+                    keep: true,
+                    apply: Default::default(),
+                };
                 match self.keep_reference(&request).await {
                     Ok(_) => {}
                     Err(error) if error.code == Code::Usage => {

@@ -216,7 +216,7 @@ impl Lint {
                 let message = format!("the binding {binding:?} is not JSONRPC, GRPC or HTTP+JSON");
                 self.warn(pointer.trim_end_matches("/url"), &message);
             }
-            match url::Url::parse(interface.url) {
+            match interface.address() {
                 Err(error) => self.error(&pointer, &format!("not an absolute URL: {error}")),
                 Ok(url) if !url.username().is_empty() || url.password().is_some() => {
                     self.error(&pointer, "cards are public, so URLs must not contain credentials");

@@ -50,17 +50,28 @@ pub enum Dialect {
 /// An endpoint at which an agent is served.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Interface<'c> {
-    /// The absolute URL, as written in the card.
+    /// The address, as written in the card.
     pub url: &'c str,
     /// The protocol binding, such as `JSONRPC`, `GRPC` or `HTTP+JSON`.
     pub binding: &'c str,
 }
 
 impl Interface<'_> {
+    /// Parses the address. For gRPC, A2A 1.0 §4.4.6 prescribes `hostname:port` without a scheme.
+    ///
+    /// # Errors
+    /// If it is neither that nor an absolute URL.
+    pub fn address(&self) -> Result<url::Url, url::ParseError> {
+        if self.binding == "GRPC" && !self.url.contains("://") {
+            return format!("grpc://{}", self.url).parse();
+        }
+        self.url.parse()
+    }
+
     /// Returns whether the URL has a loopback or wildcard host, which other machines cannot reach.
     #[must_use]
     pub fn is_local(&self) -> bool {
-        let Ok(url) = url::Url::parse(self.url) else { return false };
+        let Ok(url) = self.address() else { return false };
         let host = url.host_str().unwrap_or_default().trim_matches(['[', ']', '.']);
         match host.parse::<std::net::IpAddr>().map(|ip| ip.to_canonical()) {
             Ok(ip) => ip.is_loopback() || ip.is_unspecified(),

@@ -1,7 +1,7 @@
 //! Health checks for load balancers and supervisors.
 //!
-//! Liveness means that the process responds. Readiness also requires a working database and no
-//! shutdown in progress.
+//! Liveness means that the process responds. Readiness also requires a database that takes
+//! writes, and no shutdown in progress.
 
 use axum::extract::State;
 use homing_api::Code;
@@ -34,11 +34,11 @@ pub(super) async fn ready(State(app): State<App>, _: Params<NoParams>) -> Outcom
     if app.events.is_stopping() {
         return Err(Problem::busy("it is shutting down").into());
     }
-    match app.storage.ready().await {
+    match app.storage.writable().await {
         Ok(()) => Ok(uncached(&OK)),
         Err(error) => {
-            tracing::warn!(%error, "the database is not responding");
-            let problem = Problem::new(Code::Internal, "the registry's database is not responding");
+            tracing::warn!(%error, "the database takes no writes");
+            let problem = Problem::new(Code::Internal, "the registry's database takes no writes");
             let status = axum::http::StatusCode::SERVICE_UNAVAILABLE;
             Err(problem.status(status).retry_after_ms(1_000).into())
         }

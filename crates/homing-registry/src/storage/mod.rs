@@ -447,12 +447,6 @@ pub trait Storage: Send + Sync + 'static {
     /// [`StorageError`] if the database fails.
     async fn sweep(&self, now: Now) -> Outcome<SweepCounts>;
 
-    /// Checks that the database responds.
-    ///
-    /// # Errors
-    /// [`StorageError`] if the database fails.
-    async fn ready(&self) -> Outcome<()>;
-
     /// Checks that the database accepts writes. Polling it also detects recovery.
     ///
     /// # Errors

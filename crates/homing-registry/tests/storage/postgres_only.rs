@@ -83,7 +83,7 @@ async fn storage_reconnects_after_a_lost_connection() {
         assert!(errors < 50, "it never connects again");
     }
     assert!(store.entity(&key(2).node_id()).await.unwrap().is_some());
-    store.ready().await.unwrap();
+    store.writable().await.unwrap();
 }
 
 #[tokio::test]

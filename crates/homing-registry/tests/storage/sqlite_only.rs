@@ -173,7 +173,7 @@ async fn a_damaged_row_is_an_error_and_not_an_answer() {
     backend.storage.put(at(0), draft(1, 0).done()).await.unwrap();
     beside(&backend).execute("UPDATE contents SET record = zeroblob(300)", []).unwrap();
     assert!(backend.storage.entity(&key(1).node_id()).await.is_err());
-    backend.storage.ready().await.unwrap();
+    backend.storage.writable().await.unwrap();
 }
 
 #[tokio::test]

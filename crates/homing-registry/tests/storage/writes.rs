@@ -25,7 +25,7 @@ pub(crate) async fn a_registration_comes_back_as_it_was(store: Store) {
     assert_eq!((kept.listing, kept.card), (sent.listing, sent.card));
     assert_eq!((kept.registered, kept.updated, kept.heartbeat), (Wall(T0 + 5), Wall(T0 + 5), None));
     assert_eq!(store.entity(&key(2).node_id()).await.unwrap(), None);
-    store.ready().await.unwrap();
+    store.writable().await.unwrap();
 }
 
 pub(crate) async fn a_newer_record_replaces_and_an_older_does_not(store: Store) {

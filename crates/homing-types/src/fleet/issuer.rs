@@ -29,13 +29,24 @@ pub struct Issuer {
     /// Further certificate authorities for those requests, in DER.
     #[n(6)]
     pub authorities: Vec<ByteVec>,
+    /// The audience that a token must name, if the issuer cannot name the fleet's own.
+    #[n(7)]
+    pub audience: Option<String>,
 }
 
 impl Issuer {
     /// Creates a rule whose keys are found by discovery.
     #[must_use]
     pub fn new(invitation: PublicKey, url: String, claims: Vec<(String, String)>) -> Self {
-        Self { invitation, url, claims, keys: None, keys_url: None, authorities: Vec::new() }
+        Self {
+            invitation,
+            url,
+            claims,
+            keys: None,
+            keys_url: None,
+            authorities: Vec::new(),
+            audience: None,
+        }
     }
 
     pub(super) fn check(&self) -> Result<(), FleetError> {
@@ -44,7 +55,7 @@ impl Issuer {
         }
         within("claims", self.claims.len(), ISSUER_CLAIMS_MAX)?;
         let claims = self.claims.iter().flat_map(|(name, value)| [name, value]);
-        let mut texts = claims.chain([&self.url]).chain(&self.keys_url);
+        let mut texts = claims.chain([&self.url]).chain(&self.keys_url).chain(&self.audience);
         texts.try_for_each(|text| {
             within("bytes in a URL or claim", text.len(), ISSUER_TEXT_BYTES_MAX)
         })

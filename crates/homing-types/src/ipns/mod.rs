@@ -35,6 +35,24 @@ const FIELDS_MAX: u64 = 64;
 /// The extension field that says whether the value outlasts the record's validity.
 const LASTING: &str = "_Lasting";
 
+/// The extension field with a [`Trail`].
+const TRAIL: &str = "_Trail";
+/// The size of a trail, which leaves room for the longest value in a record.
+const TRAIL_BYTES_MAX: usize = 6 * 1_024;
+
+/// The sequences and values that a delegate's version follows, oldest first.
+///
+/// It begins with the last version that the owner has signed. An owner that was away learns from it
+/// which versions readers have seen meanwhile.
+pub type Trail = Vec<(u64, String)>;
+
+/// The extension fields of a record.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+struct Marks {
+    lasting: Option<bool>,
+    trail: Option<Trail>,
+}
+
 /// The signed content of an IPNS record.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct IpnsContent {
@@ -75,6 +93,27 @@ impl IpnsContent {
         key: &IdentityKey,
         lasting: Option<bool>,
     ) -> Result<IpnsRecord, IpnsError> {
+        self.sign_with(key, Marks { lasting, trail: None })
+    }
+
+    /// Works like [`Self::sign_marked`] for a delegate, which states the versions before this one.
+    ///
+    /// # Errors
+    /// See [`Self::sign`]. [`IpnsError::TooLong`] also if the trail does not fit.
+    pub fn sign_after(
+        self,
+        key: &IdentityKey,
+        lasting: bool,
+        trail: Trail,
+    ) -> Result<IpnsRecord, IpnsError> {
+        let len = crate::cbor::encode(&trail).len();
+        if len > TRAIL_BYTES_MAX {
+            return Err(IpnsError::TooLong { len, max: TRAIL_BYTES_MAX });
+        }
+        self.sign_with(key, Marks { lasting: Some(lasting), trail: Some(trail) })
+    }
+
+    fn sign_with(self, key: &IdentityKey, marks: Marks) -> Result<IpnsRecord, IpnsError> {
         parse_validity(&self.validity)?;
         if self.value.len() > IPNS_VALUE_BYTES_MAX {
             let (len, max) = (self.value.len(), IPNS_VALUE_BYTES_MAX);
@@ -84,7 +123,7 @@ impl IpnsContent {
         if self.sequence > i64::MAX as u64 {
             return Err(IpnsError::Malformed("the sequence exceeds 2^63 - 1"));
         }
-        let data = encode_data(&self, ttl, lasting);
+        let data = encode_data(&self, ttl, &marks);
         let v2 = key.sign(&[SIGNED_HEAD, &data].concat());
         let v1 = key.sign(&[&self.value, self.validity.as_bytes(), b"EOL"].concat());
         let entry = Entry {
@@ -100,7 +139,7 @@ impl IpnsContent {
         };
         let bytes = entry.encode();
         let name = IpnsName::of(key.public());
-        Ok(IpnsRecord { name, content: self, bytes, lasting })
+        Ok(IpnsRecord { name, content: self, bytes, marks })
     }
 
     fn ttl_ns(&self) -> u64 {
@@ -120,7 +159,7 @@ pub struct IpnsRecord {
     name: IpnsName,
     content: IpnsContent,
     bytes: Vec<u8>,
-    lasting: Option<bool>,
+    marks: Marks,
 }
 
 impl IpnsRecord {
@@ -166,10 +205,10 @@ impl IpnsRecord {
         if !name.key().verifies(&[SIGNED_HEAD, data].concat(), &signature) {
             return Err(IpnsError::Signature { name: *name });
         }
-        let (content, ttl, lasting) = decode_data(data)?;
+        let (content, ttl, marks) = decode_data(data)?;
         check_legacy(&entry, &content, ttl)?;
         parse_validity(&content.validity)?;
-        Ok(Self { name: *name, content, bytes: bytes.to_vec(), lasting })
+        Ok(Self { name: *name, content, bytes: bytes.to_vec(), marks })
     }
 
     /// Returns the record's IPNS name.
@@ -200,7 +239,13 @@ impl IpnsRecord {
     /// Returns what the signer has stated with [`IpnsContent::sign_marked`].
     #[must_use]
     pub fn lasting_mark(&self) -> Option<bool> {
-        self.lasting
+        self.marks.lasting
+    }
+
+    /// Returns what a delegate has stated with [`IpnsContent::sign_after`].
+    #[must_use]
+    pub fn trail(&self) -> Option<&Trail> {
+        self.marks.trail.as_ref()
     }
 
     /// Returns whether the publisher has chosen no lifetime.
@@ -210,7 +255,9 @@ impl IpnsRecord {
     #[must_use]
     pub fn is_lasting(&self) -> bool {
         const NEARLY_A_WEEK: Duration = Duration::from_secs(167 * 3_600);
-        self.lasting.unwrap_or_else(|| self.ends().since(Wall(self.sequence)) >= NEARLY_A_WEEK)
+        self.marks
+            .lasting
+            .unwrap_or_else(|| self.ends().since(Wall(self.sequence)) >= NEARLY_A_WEEK)
     }
 
     /// Returns the value as text, replacing invalid UTF-8 and control characters.
@@ -238,16 +285,21 @@ impl std::ops::Deref for IpnsRecord {
 }
 
 /// Encodes DAG-CBOR, which sorts keys by length and then by bytes.
-fn encode_data(content: &IpnsContent, ttl: u64, lasting: Option<bool>) -> Vec<u8> {
+fn encode_data(content: &IpnsContent, ttl: u64, marks: &Marks) -> Vec<u8> {
+    let Marks { lasting, trail } = marks;
     let mut bytes = Vec::with_capacity(content.value.len() + 96);
     let mut e = Encoder::new(&mut bytes);
-    e.map(5 + u64::from(lasting.is_some()))
+    e.map(5 + u64::from(lasting.is_some()) + u64::from(trail.is_some()))
         .and_then(|e| e.str("TTL")?.u64(ttl))
         .and_then(|e| e.str("Value")?.bytes(&content.value))
+        .and_then(|e| match trail {
+            Some(trail) => e.str(TRAIL)?.encode(trail),
+            None => Ok(e),
+        })
         .and_then(|e| e.str("Sequence")?.u64(content.sequence))
         .and_then(|e| e.str("Validity")?.bytes(content.validity.as_bytes()))
         .and_then(|e| match lasting {
-            Some(lasting) => e.str(LASTING)?.bool(lasting),
+            Some(lasting) => e.str(LASTING)?.bool(*lasting),
             None => Ok(e),
         })
         .and_then(|e| e.str("ValidityType")?.u64(VALIDITY_EOL))
@@ -255,14 +307,14 @@ fn encode_data(content: &IpnsContent, ttl: u64, lasting: Option<bool>) -> Vec<u8
     bytes
 }
 
-/// Decodes the signed document, its TTL in nanoseconds and its mark, skipping unknown fields.
-fn decode_data(data: &[u8]) -> Result<(IpnsContent, u64, Option<bool>), IpnsError> {
+/// Decodes the signed document, its TTL in nanoseconds and its marks, skipping unknown fields.
+fn decode_data(data: &[u8]) -> Result<(IpnsContent, u64, Marks), IpnsError> {
     const SHAPE: IpnsError = IpnsError::Malformed("the data field is not valid IPNS DAG-CBOR");
     let shape = |_| SHAPE;
     let mut d = Decoder::new(data);
     let fields = d.map().map_err(shape)?.filter(|n| *n <= FIELDS_MAX).ok_or(SHAPE)?;
     let (mut ttl, mut value, mut sequence, mut validity, mut kind) = (None, None, None, None, None);
-    let mut lasting = None;
+    let mut marks = Marks::default();
     for _ in 0..fields {
         match d.str().map_err(shape)? {
             "TTL" => put_once(&mut ttl, d.u64().map_err(shape)?)?,
@@ -270,7 +322,11 @@ fn decode_data(data: &[u8]) -> Result<(IpnsContent, u64, Option<bool>), IpnsErro
             "Sequence" => put_once(&mut sequence, d.u64().map_err(shape)?)?,
             "Validity" => put_once(&mut validity, d.bytes().map_err(shape)?)?,
             "ValidityType" => put_once(&mut kind, d.u64().map_err(shape)?)?,
-            LASTING if matches!(d.datatype(), Ok(Type::Bool)) => lasting = d.bool().ok(),
+            LASTING if matches!(d.datatype(), Ok(Type::Bool)) => marks.lasting = d.bool().ok(),
+            TRAIL => {
+                marks.trail = d.clone().decode().ok();
+                skip(&mut d)?;
+            }
             _ => skip(&mut d)?,
         }
     }
@@ -289,7 +345,7 @@ fn decode_data(data: &[u8]) -> Result<(IpnsContent, u64, Option<bool>), IpnsErro
     let validity = std::str::from_utf8(validity).map_err(|_| IpnsError::Validity)?.to_owned();
     let content =
         IpnsContent { value: value.to_vec(), sequence, validity, ttl: Duration::from_nanos(ttl) };
-    Ok((content, ttl, lasting))
+    Ok((content, ttl, marks))
 }
 
 fn put_once<T>(place: &mut Option<T>, value: T) -> Result<(), IpnsError> {

@@ -22,6 +22,7 @@ use homing_audit::anchoring::add_anchors;
 use homing_audit::audit::error::{broken, io_code, read_error};
 use homing_audit_log::{Reader, ReviewError, Source, export, review};
 use homing_core::audit::Fact;
+use homing_core::audit::entry::{Entry, UnverifiedEntry};
 
 use super::{OK, Outcome};
 use crate::output::{self, Format};
@@ -165,9 +166,9 @@ async fn log(session: &Session, args: &LogArgs) -> Outcome {
     let mut selection = Selection::open(session, of, args.subject.as_deref()).await?;
     let first = args.since.map_or(Ok(0), |since| selection.logs.count_before(since.0));
     let mut next = first.map_err(|error| read_error(&error))?;
-    let wanted = |view: &EntryView| {
-        args.kind.as_ref().is_none_or(|kind| view.kind() == kind)
-            && args.since.is_none_or(|since| view.time >= since)
+    let wanted = |entry: &Entry| {
+        args.kind.as_ref().is_none_or(|kind| entry.fact.kind() == kind)
+            && args.since.is_none_or(|since| entry.time >= since.0)
     };
     let mut found = Vec::new();
     if !args.follow {
@@ -185,17 +186,21 @@ async fn log(session: &Session, args: &LogArgs) -> Outcome {
 fn scan(
     selection: &mut Selection,
     next: &mut u64,
-    wanted: impl Fn(&EntryView) -> bool,
+    wanted: impl Fn(&Entry) -> bool,
     mut take: impl FnMut(EntryView),
 ) -> Result<(), ApiError> {
     while *next < selection.logs.size() {
         let (first, block) = selection.logs.block_with(*next).map_err(|e| read_error(&e))?;
         for bytes in block.iter().skip((*next - first) as usize) {
-            let view = EntryView::read(*next, bytes)
-                .map_err(|error| broken(format!("entry {next}: {error}")))?;
+            let index = *next;
+            let damaged = |error| broken(format!("entry {index}: {error}"));
+            let entry = UnverifiedEntry::parse(bytes).map_err(damaged)?;
             *next += 1;
-            if selection.holds(&view.subject) && wanted(&view) {
-                take(view);
+
+            // A signature costs far more than the filter, so only what is shown is checked.
+            let claimed = entry.claimed();
+            if wanted(claimed) && selection.holds(&claimed.fact.subject(&claimed.author)) {
+                take(EntryView::of(index, &entry.verify().map_err(damaged)?));
             }
         }
     }

@@ -215,6 +215,7 @@ pub(super) fn describe(call: &Call) -> Vec<(&'static str, String)> {
         ("service", one_line(&call.service)),
         ("request", action(call)),
         ("result", one_line(&listed([result(call)].iter().chain(&call.error)))),
+        ("removed", if call.tasks_removed { "other callers' tasks" } else { "-" }.to_owned()),
         ("rule", one_line(&listed(&call.rule))),
         ("bytes", format!("{received} received, {sent} sent")),
         ("trace", one_line(&listed(&call.trace_id))),

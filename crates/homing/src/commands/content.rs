@@ -3,14 +3,13 @@
 use std::path::{Path, PathBuf};
 
 use clap::Subcommand;
-use homing_api::documents::{AddContentRequest, AddedContent};
-use homing_api::references::{Reference, ReferenceState};
-use homing_api::{ApiError, Code, HOMING};
-use homing_content::content::keepers::content_in;
+use homing_api::documents::{AddContentRequest, AddedContent, RemoveContentRequest};
+use homing_api::{ApiError, Code};
 use homing_types::ContentId;
 
+use super::plan::PlanFlags;
 use super::sidecar::SharedPath;
-use super::{OK, Outcome, prompt};
+use super::{OK, Outcome};
 use crate::output::inform;
 use crate::render::{Table, words};
 use crate::session::Session;
@@ -38,9 +37,8 @@ pub(crate) enum ContentCommand {
         /// The content to remove
         #[arg(required = true, value_name = "CID")]
         cids: Vec<ContentId>,
-        /// Do not ask before removing what may be the last copy of a reference
-        #[arg(long, short)]
-        yes: bool,
+        #[command(flatten)]
+        plan: PlanFlags,
     },
 }
 
@@ -48,7 +46,7 @@ pub(crate) async fn run(session: &Session, command: ContentCommand) -> Outcome {
     match command {
         ContentCommand::Add { file, exclude } => add(session, &file, exclude).await,
         ContentCommand::List => list(session).await,
-        ContentCommand::Rm { cids, yes } => remove(session, &cids, yes).await,
+        ContentCommand::Rm { cids, plan } => remove(session, &cids, &plan).await,
     }
 }
 
@@ -92,42 +90,16 @@ async fn list(session: &Session) -> Outcome {
     })
 }
 
-async fn remove(session: &Session, cids: &[ContentId], is_confirmed: bool) -> Outcome {
-    // Scripts are only warned, because they have always been able to remove anything.
-    if warn_of_last_copies(session, cids).await? && !is_confirmed && prompt::is_possible() {
-        prompt::confirm("Remove it?")?;
-    }
-    for cid in cids {
-        let done = session.client()?.remove_content(*cid).await?;
+async fn remove(session: &Session, cids: &[ContentId], plan: &PlanFlags) -> Outcome {
+    let client = session.client()?;
+    for &cid in cids {
+        let remove =
+            async |apply| client.remove_content(&RemoveContentRequest { cid, apply }).await;
+        let Some(done) = plan.carry_out(session, remove).await? else { continue };
         let outcome = if done.changed { "removed" } else { "is not stored, unchanged" };
         session.out.result(&done, || vec![cid.to_string()], || format!("{cid} {outcome}\n"));
     }
     Ok(OK)
-}
-
-/// Names the references that may lose their last copy, and returns whether there are any.
-async fn warn_of_last_copies(session: &Session, cids: &[ContentId]) -> Result<bool, ApiError> {
-    let client = session.client()?;
-    let mut stored = client.content().await?.items;
-    stored.retain(|item| item.whole && cids.contains(&item.cid));
-    // A full disk can keep the list from being made, and must not stop the removal.
-    let references = client.references().await.map_or_default(|list| list.references);
-    let warning = |reference: &Reference| {
-        let cid = content_in(reference.value.as_deref()?)?;
-        let is_safe = reference.state == ReferenceState::Expired
-            || reference.keepers.iter().any(|it| it.holds_until.is_some());
-        let name = &reference.reference;
-        let ending =
-            if reference.own { format!("withdraw {name}") } else { format!("keep {name} --stop") };
-        (!is_safe && stored.iter().any(|item| item.cid == cid)).then(|| {
-            format!("warning: {cid} may be the last copy of {name}; to give that up too: {HOMING} ref {ending}")
-        })
-    };
-    let warnings: Vec<_> = references.iter().filter_map(warning).collect();
-    for warning in &warnings {
-        inform(warning);
-    }
-    Ok(!warnings.is_empty())
 }
 
 /// Returns the absolute path, because the daemon has a different working directory.

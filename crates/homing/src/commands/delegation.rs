@@ -15,10 +15,10 @@ use homing_api::references::ResolveReference;
 use homing_api::{ApiError, Code, HOMING};
 use homing_core::references::limits::LIFETIME_LASTING;
 use homing_os::{clock, text_file};
-use homing_types::ipns::{IpnsContent, validity_text};
-use homing_types::limits::REFERENCE_LIFETIME_MAX;
+use homing_types::ipns::{IpnsContent, IpnsError, Trail, validity_text};
+use homing_types::limits::{IPNS_VALUE_BYTES_MAX, REFERENCE_LIFETIME_MAX};
 use homing_types::reference::{SignedBinding, content_path};
-use homing_types::{IdentityKey, IpnsName, NodeId, Now, Reference, ReferenceName};
+use homing_types::{IdentityKey, IpnsName, IpnsRecord, NodeId, Now, Reference, ReferenceName};
 use serde::{Deserialize, Serialize};
 use zeroize::Zeroizing;
 
@@ -104,7 +104,7 @@ pub(super) async fn publish(
         .map_err(|e| ApiError::new(Code::Usage, e.to_string()).hint("publish a CID or a path"))?;
     let (key, binding) = open(file, &delegation)?;
     let reference = format!("{}/{}", delegation.owner, delegation.name);
-    let sequence = next_sequence(session, &reference, &value).await?;
+    let (sequence, trail) = next_place(session, &reference, &value).await?;
     let binding = current_binding(session, &reference, binding).await?;
     let (lifetime, ttl) = (times.0.unwrap_or(LIFETIME_LASTING), times.1.unwrap_or(TTL));
     if lifetime > REFERENCE_LIFETIME_MAX {
@@ -114,9 +114,17 @@ pub(super) async fn publish(
     let ends = clock::wall().after(lifetime);
     let content =
         IpnsContent { value: value.into_bytes(), sequence, validity: validity_text(ends), ttl };
-    let record = content
-        .sign_marked(&key, Some(times.0.is_none()))
-        .map_err(|e| ApiError::new(Code::Usage, e.to_string()))?;
+    let earlier = homing_api::words::count(trail.len(), "version");
+    let record =
+        content.sign_after(&key, times.0.is_none(), trail).map_err(|error| match error {
+            IpnsError::TooLong { max, .. } if max != IPNS_VALUE_BYTES_MAX => ApiError::new(
+                Code::LimitReached,
+                format!("the owner has yet to log {earlier} of {name}"),
+            )
+            .why("each version lists those before it for the owner's history, and no more fit")
+            .hint(format!("start the owner, and run there: homing ref renew {name}")),
+            error => ApiError::new(Code::Usage, error.to_string()),
+        })?;
     let signed = Reference { record, binding: Some(binding) };
     let changed = session.client()?.take_reference(&BASE64.encode(&signed.to_bytes())).await?;
     let done = Done::new(changed.changed);
@@ -157,17 +165,27 @@ fn ask_owner(name: &ReferenceName) -> String {
     format!("ask the owner for a new delegation: homing ref delegate {name} --to delegation.json")
 }
 
-/// Returns a sequence above the latest one, or the same sequence if the value is unchanged.
-async fn next_sequence(session: &Session, what: &str, value: &str) -> Result<u64, ApiError> {
+/// Returns the sequence and the trail of the next version. If the value is unchanged, so are they.
+async fn next_place(session: &Session, what: &str, value: &str) -> Result<(u64, Trail), ApiError> {
     let request = ResolveReference { reference: what.to_owned(), timeout_ms: RESOLVE_TIMEOUT_MS };
-    match session.client()?.resolve_reference(&request).await {
-        Ok(newest) if newest.value == value => Ok(newest.sequence),
-        Ok(newest) => Ok((newest.sequence + 1).max(clock::wall().0)),
+    let newest = match session.client()?.resolve_reference(&request).await {
+        Ok(newest) => newest,
+        // An empty trail tells the owner that versions may be missing.
         Err(error) if matches!(error.code, Code::NotFound | Code::PeerOffline) => {
-            Ok(clock::wall().0)
+            return Ok((clock::wall().0, Trail::new()));
         }
-        Err(error) => Err(error),
+        Err(error) => return Err(error),
+    };
+
+    let bytes = BASE64.decode(newest.record.as_bytes()).unwrap_or_default();
+    let record =
+        newest.ipns.parse().ok().and_then(|name| IpnsRecord::verify_expired(&bytes, &name).ok());
+    let mut trail = record.and_then(|record| record.trail().cloned()).unwrap_or_default();
+    if newest.value == value {
+        return Ok((newest.sequence, trail));
     }
+    trail.push((newest.sequence, newest.value));
+    Ok(((newest.sequence + 1).max(clock::wall().0), trail))
 }
 
 fn parse(name: &str) -> Result<ReferenceName, ApiError> {

@@ -10,7 +10,7 @@ use homing_api::content::FetchProgress;
 use homing_api::documents::{FetchRequest, Fetched};
 use homing_api::{ApiError, Code, words};
 use homing_content::content::Shelves;
-use homing_content::content::folder::{Destination, Overwrite, finish_updates};
+use homing_content::content::folder::{Destination, FileDestination, Overwrite, finish_updates};
 use homing_types::ContentId;
 
 use super::Outcome;
@@ -33,7 +33,7 @@ pub(crate) struct FetchArgs {
     /// Write the file or folder here instead of only storing it (for JSON, use --json)
     #[arg(id = "output", long, short = 'o', visible_alias = "to", value_name = "PATH", value_parser = file())]
     output: Option<OutputTarget>,
-    /// Let a folder replace files in its destination that no fetch of it has put there
+    /// Also replace files that you have edited, or that no fetch has put there
     #[arg(long, requires = "output")]
     force: bool,
     /// Leave exactly this version of a folder, and remove every other file in its destination
@@ -228,7 +228,7 @@ impl Fetch<'_> {
         let mut terminate = signals::terminate()?;
         let writing = blocking(move || match files {
             Some(_) => Destination::open(&to, overwrite)?.following(&lineage).write(&shelves, cid),
-            None => write_file(&shelves, cid, &to, overwrite),
+            None => write_file(&shelves, cid, &lineage, &to, overwrite).map(|()| Vec::new()),
         });
         tokio::select! {
             written = writing => written,
@@ -263,14 +263,26 @@ fn target_path(path: &Path) -> Result<PathBuf, ApiError> {
 fn write_file(
     shelves: &Shelves,
     cid: ContentId,
+    lineage: &[String],
     path: &Path,
     overwrite: Overwrite,
-) -> Result<Vec<String>, ApiError> {
+) -> Result<(), ApiError> {
     if path.is_dir() {
         return Err(refusal(path, "it is a directory, and the content is a file")
             .hint("give the path of a file"));
     }
-    let is_unasked = overwrite == Overwrite::Fetched && path.exists();
+
+    let destination = FileDestination { shelves, path };
+    if overwrite == Overwrite::Fetched && !destination.is_replaceable(cid, lineage).unwrap_or(false)
+    {
+        return Err(ApiError::new(
+            Code::AlreadyExists,
+            format!("{} was not written", path.display()),
+        )
+        .why("the file that is there was edited, or no fetch has put it there")
+        .hint("move that away, name another path, or add --force to replace it"));
+    }
+
     shelves.export(cid, path).map_err(|error| {
         let elsewhere = "the download is stored, so another path needs no new one";
         let (code, hint) = match error.kind() {
@@ -287,7 +299,9 @@ fn write_file(
             .why(error.to_string())
             .hint(hint)
     })?;
-    Ok(Vec::from_iter(is_unasked.then(|| "replaced the file that was there".to_owned())))
+    // Without the record, as in a store that is mounted read-only, the next fetch goes by the versions.
+    let _ = destination.note(cid);
+    Ok(())
 }
 
 fn refusal(path: &Path, why: &str) -> ApiError {

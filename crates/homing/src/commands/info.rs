@@ -6,6 +6,7 @@ use std::path::Path;
 use clap::Args;
 use homing_api::agent::{Info, Severity};
 use homing_api::dht::DhtBrief;
+use homing_api::documents::FleetQuery;
 use homing_api::keys::KeyCertificate;
 use homing_api::network::NetworkFacts;
 use homing_api::{ApiError, Code, HOMING};
@@ -89,7 +90,7 @@ pub(super) fn expect_key_in_force(info: &Info) -> Result<(), ApiError> {
 pub(super) async fn warn_if_no_member(session: &Session) -> bool {
     let Ok(client) = session.client() else { return false };
     // This also updates the health item, which otherwise lags by some seconds.
-    let Ok(list) = client.fleets().await else { return false };
+    let Ok(list) = client.fleets(&FleetQuery::BRIEF).await else { return false };
     if list.fleets.iter().all(|fleet| fleet.state == "member") {
         return false;
     }

@@ -8,6 +8,7 @@ use std::path::PathBuf;
 use std::sync::OnceLock;
 
 use clap::Args;
+use homing_api::documents::FleetQuery;
 use homing_api::documents::{JoinFleet, JoinedFleet, parse_offer};
 use homing_api::fleets::{Fleet, Membership};
 use homing_api::{ApiError, Apply, Code, HOMING, Plan};
@@ -313,7 +314,7 @@ impl JoinFlags {
             Err(error) => return Err(error),
         };
         let id = application.code.ledger().id().to_string();
-        let mut fleets = client.fleets().await?.fleets.into_iter();
+        let mut fleets = client.fleets(&FleetQuery::default()).await?.fleets.into_iter();
         let Some(fleet) = fleets.find(|fleet| fleet.id == id && fleet.state == "member") else {
             return Err(error);
         };
@@ -329,7 +330,7 @@ async fn unchanged(session: &Session, fleet: Fleet) -> JoinedFleet {
 /// Returns the membership that the agent has although its token was refused, or else the refusal.
 async fn standing(session: &Session, token: &Token, refusal: ApiError) -> Result<Fleet, ApiError> {
     let id = token.ledger().id().to_string();
-    let fleets = session.client()?.fleets().await?.fleets;
+    let fleets = session.client()?.fleets(&FleetQuery::default()).await?.fleets;
     let is_standing =
         |it: &Fleet| it.id == id && ["member", "replaced"].contains(&it.state.as_str());
     let Some(fleet) = fleets.into_iter().find(is_standing) else { return Err(refusal) };
@@ -346,7 +347,7 @@ async fn is_obsolete(session: &Session, token: &Token) -> Result<bool, ApiError>
         return Ok(true);
     }
     let (client, id) = (session.client()?, token.ledger().id().to_string());
-    let fleets = client.fleets().await?.fleets;
+    let fleets = client.fleets(&FleetQuery::default()).await?.fleets;
     let fleet = fleets.into_iter().find(|fleet| fleet.id == id && fleet.state == "member");
     let Some(own) = fleet.and_then(|fleet| fleet.membership?.invitation) else { return Ok(false) };
     if own == token.invitation().key.to_string() {

@@ -25,7 +25,7 @@ pub(crate) struct PlanFlags {
     /// Fail if the state has moved on since the dry run that printed this
     #[arg(long, value_name = "ID")]
     basis: Option<String>,
-    /// Do not ask, and consent to undoing an earlier change
+    /// Do not ask, and consent to what this undoes or deletes
     #[arg(long, short)]
     pub(crate) yes: bool,
 }
@@ -58,7 +58,7 @@ impl PlanFlags {
         let mut apply = self.to_apply();
         if !self.yes && prompt::is_possible() {
             let plan = plan().await?;
-            if plan.needs_review || !plan.undoes.is_empty() {
+            if plan.needs_review || !plan.undoes.is_empty() || !plan.deletes.is_empty() {
                 output::inform(text(&plan).trim_end());
                 prompt::confirm("Go on?")?;
                 WAS_REVIEWED.store(true, Relaxed);
@@ -84,6 +84,7 @@ fn text(plan: &Plan) -> String {
         ("  loses:", &plan.losses),
         ("  cuts:", &plan.cuts),
         ("  undoes:", &plan.undoes),
+        ("  deletes:", &plan.deletes),
         ("warning:", &plan.warnings),
         ("note:", &plan.notes),
     ]);

@@ -39,9 +39,15 @@ pub(crate) struct PublishArgs {
     /// How many members of each tag must have a copy [default: 2, or 1 if no other can]
     #[arg(long, value_name = "N")]
     copies: Option<u32>,
-    /// Publish only once the keepers have their copies on disk
+    /// Fail if the reference has no keepers to wait for
     #[arg(long)]
     wait: bool,
+    /// Publish at once, before the keepers have their copies on disk
+    #[arg(long, conflicts_with = "wait")]
+    no_wait: bool,
+    /// Let a folder without files replace the present version
+    #[arg(long, short)]
+    yes: bool,
     /// End the reference this long after its owner last ran [default: forever]
     #[arg(long, value_name = "DURATION", value_parser = lifetime)]
     lifetime: Option<Duration>,
@@ -72,12 +78,6 @@ pub(crate) async fn run(session: &Session, args: PublishArgs) -> Outcome {
         Some(path) => Some(SharedPath::of(session, path, args.exclude).await?),
         None => None,
     };
-    if let Some(path) = args.file.as_deref().filter(|path| is_empty(path)) {
-        output::inform(&format!(
-            "warning: {} is empty, so readers that fetch this version lose the previous one's files",
-            path.display()
-        ));
-    }
     let request = PublishContent {
         name: args.name,
         path: file.as_ref().map(|it| it.path.clone()),
@@ -88,6 +88,8 @@ pub(crate) async fn run(session: &Session, args: PublishArgs) -> Outcome {
         keepers: args.keepers,
         copies: args.copies,
         wait: args.wait,
+        no_wait: args.no_wait,
+        force: args.yes,
     };
     if let Some(file) = &args.delegation {
         let value = stored_value(session, &request).await?;
@@ -168,6 +170,9 @@ fn show_progress(progress: &mut Progress, now: PublishProgress) {
 /// Stores the request's file for good, if it has one, and returns the value to publish.
 async fn stored_value(session: &Session, request: &PublishContent) -> Result<String, ApiError> {
     let Some(path) = &request.path else { return Ok(request.value.clone().unwrap_or_default()) };
+    if is_empty(Path::new(path)) && !request.force {
+        return Err(PublishContent::empty_folder(&request.name, path));
+    }
     let cid = super::content::store(session, path, &request.exclude).await?.cid;
     Ok(if Path::new(path).is_dir() { format!("/ipfs/{cid}/") } else { cid.to_string() })
 }

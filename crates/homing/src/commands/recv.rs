@@ -76,7 +76,7 @@ pub(crate) async fn follow(
             ApiError::new(Code::Internal, format!("the daemon sent an invalid message: {e}"))
         })?;
         deliver(session, &message, peek).await?;
-        seen += 1;
+        seen += u32::from(message.missed.is_none());
     }
     Ok(OK)
 }
@@ -100,6 +100,10 @@ async fn deliver(session: &Session, message: &InboxMessage, peek: bool) -> Resul
 fn show(session: &Session, message: &InboxMessage) {
     if session.out.format.is_json() {
         return session.out.line(message);
+    }
+    if let (Some(missed), Some(topic)) = (message.missed, &message.topic) {
+        let (events, from) = (crate::render::words::count(missed, "event"), message.from.label());
+        return output::inform(&format!("warning: missed {events} of {topic} from {from}"));
     }
     if !shows_bodies(session) {
         return output::print(&format!("{}\n", message.id));

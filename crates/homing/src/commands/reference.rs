@@ -4,13 +4,16 @@ use std::path::PathBuf;
 
 use clap::Subcommand;
 use homing_api::documents::AdoptReferences;
-use homing_api::references::{Reference, ReferenceResolution, ResolveReference};
+use homing_api::references::{
+    KeepReference, Reference, ReferenceResolution, ResolveReference, WithdrawRequest,
+};
 use homing_api::{ApiError, Code, HOMING};
 use homing_types::{IpnsName, IpnsRecord};
 
-use super::Outcome;
 use super::audit::logs::warn_incomplete;
 use super::delegation::write_new;
+use super::plan::PlanFlags;
+use super::{OK, Outcome};
 use crate::render::{Table, fields, listed, words, yes_no};
 use crate::session::Session;
 
@@ -44,6 +47,8 @@ pub(crate) enum RefCommand {
     Withdraw {
         /// The reference name
         name: String,
+        #[command(flatten)]
+        plan: PlanFlags,
     },
     /// Export the signed IPNS record for use with IPFS tools
     #[command(after_help = help_text!("ref-export"))]
@@ -71,6 +76,8 @@ pub(crate) enum RefCommand {
         /// Stop keeping it, and delete its content here
         #[arg(long)]
         stop: bool,
+        #[command(flatten)]
+        plan: PlanFlags,
     },
 }
 
@@ -92,16 +99,28 @@ pub(crate) async fn run(session: &Session, command: RefCommand) -> Outcome {
             session.finish(&list, names, text)
         }
         RefCommand::Renew { name } => show(session, &client.renew_reference(&name).await?),
-        RefCommand::Withdraw { name } => {
-            let reference = client.withdraw_reference(&name).await?;
+        RefCommand::Withdraw { name, plan } => {
+            let withdraw = async |apply| {
+                client.withdraw_reference(&WithdrawRequest { name: name.clone(), apply }).await
+            };
+            let Some(reference) = plan.carry_out(session, withdraw).await? else { return Ok(OK) };
             let text =
                 || format!("{name} is withdrawn; publishing it again gives it a new IPNS name\n");
             session.finish(&reference, || vec![name.clone()], text)
         }
         RefCommand::Export { reference, to } => export(session, &reference, to).await,
         RefCommand::Delegate { name, to } => super::delegation::delegate(session, &name, &to).await,
-        RefCommand::Keep { reference, stop } => {
-            let done = client.keep_reference(&reference, !stop).await?;
+        RefCommand::Keep { reference, stop, plan } => {
+            let keep = async |apply| {
+                client
+                    .keep_reference(&KeepReference {
+                        reference: reference.clone(),
+                        keep: !stop,
+                        apply,
+                    })
+                    .await
+            };
+            let Some(done) = plan.carry_out(session, keep).await? else { return Ok(OK) };
             let text = match (stop, done.changed) {
                 (false, _) => format!("keeping {reference} available\n"),
                 (true, true) => {
@@ -143,7 +162,7 @@ fn resolved(found: &ReferenceResolution) -> String {
     let peers: Vec<_> = found.peers.iter().map(homing_api::peers::PeerSummary::label).collect();
     let mut by = vec![found.layer.clone()];
     if found.replicas > 0 {
-        by.push(format!("{} of {} replicas agree", found.agreed, found.replicas));
+        by.push(format!("{} of {} copies agree", found.agreed, found.replicas));
     }
     if !peers.is_empty() {
         by.push(format!("held by {}", peers.join(", ")));
@@ -193,8 +212,15 @@ pub(super) fn describe(reference: &Reference, files: Option<u64>) -> String {
         ("IPNS name", listed(&reference.ipns)),
         ("sequence", listed(reference.sequence)),
         ("valid", listed(reference.expires.map(left))),
-        ("kept by", if keepers.is_empty() { away.to_owned() } else { keepers.join(", ") }),
     ];
+    if keepers.is_empty() {
+        rows.push(("kept by", away.to_owned()));
+    } else if has_content(reference) {
+        rows.push(("kept by", keepers.join(", ")));
+    } else {
+        rows.push(("name at", keepers.join(", ")));
+        rows.push(("content", "not stored by Homing; the keepers have only the name".to_owned()));
+    }
     if let Some(files) = files {
         rows.insert(2, ("content", words::count(files, "file")));
     }
@@ -222,13 +248,19 @@ async fn list(session: &Session) -> Outcome {
     session.finish(&list, names, text)
 }
 
+/// Returns whether a reference leads to content of the kind that agents store, unlike that in IPFS.
+fn has_content(reference: &Reference) -> bool {
+    reference.value.as_deref().and_then(homing_content::content::keepers::content_in).is_some()
+}
+
 fn kept_by(reference: &Reference) -> String {
     let held = reference.keepers.iter().filter(|k| k.holds_until.is_some()).count();
     let keepers = words::count(held, "keeper");
-    match (reference.own, reference.replicas) {
-        (false, _) => "this agent".to_owned(),
-        (true, Some(n)) => format!("{keepers}, {}", words::count(n, "replica")),
-        (true, None) => keepers,
+    let holders = if reference.own { keepers } else { "this agent".to_owned() };
+    if has_content(reference) || (reference.own && held == 0) {
+        holders
+    } else {
+        format!("{holders} (only the name)")
     }
 }
 

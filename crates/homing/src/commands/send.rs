@@ -210,7 +210,7 @@ pub(crate) async fn outbox(session: &Session, args: &OutboxArgs) -> Outcome {
     let list = client.outbox().await?;
     let names = || list.messages.iter().map(|m| m.id.to_string()).collect();
     session.out.result(&list, names, || {
-        Table::of(&list.messages)
+        Table::of(list.messages.iter().chain(&list.failed))
             .column("ID", |m| m.id)
             .column("TO", |m| m.to.label())
             .list("KIND", |m| m.kind.map(homing_api::messages::BodyKind::as_str))
@@ -221,7 +221,9 @@ pub(crate) async fn outbox(session: &Session, args: &OutboxArgs) -> Outcome {
             .notes(|m| [explanation(m)])
             .render_or("the outbox is empty\n")
     });
-    mention_condition(session, "message_failed").await;
+    if !list.failed.is_empty() {
+        output::inform(&format!("to forget a failed message: {HOMING} outbox cancel ID"));
+    }
     Ok(OK)
 }
 

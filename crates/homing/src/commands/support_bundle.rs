@@ -12,6 +12,7 @@ use std::path::{Path, PathBuf};
 use std::time::Duration;
 
 use clap::Args;
+use homing_api::documents::FleetQuery;
 use homing_api::{ApiError, Code, Stamp};
 use serde::Serialize;
 use serde_json::{Value, json};
@@ -107,7 +108,7 @@ async fn gather(session: &Session, bundle: &mut Bundle) {
     bundle.add("running-settings.json", limited(client.config()).await);
     bundle.add("status.json", limited(client.status(None)).await);
     bundle.add("netcheck.json", limited(client.netcheck(None)).await);
-    bundle.add("fleets.json", limited(client.fleets()).await);
+    bundle.add("fleets.json", limited(client.fleets(&FleetQuery::default())).await);
     bundle.add("key-status.json", limited(client.key_status()).await);
     bundle.add("services.json", limited(client.services()).await);
     let redacted = |text: String| text.lines().map(|line| redact::text(line) + "\n").collect();

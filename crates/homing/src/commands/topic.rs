@@ -42,6 +42,9 @@ pub(crate) enum TopicCommand {
     Drop {
         /// The topic name
         topic: Topic,
+        /// End this peer's subscription to this agent's events, until it next connects
+        #[arg(long, value_name = "PEER")]
+        subscriber: Option<String>,
     },
 }
 
@@ -51,14 +54,14 @@ pub(crate) async fn run(session: &Session, command: TopicCommand) -> Outcome {
         TopicCommand::Sub { topic, from, keep, count } => {
             let client = session.client()?;
             if keep {
-                client.keep_topic(topic.clone(), true).await?;
+                client.keep_topic(topic.clone(), true, None).await?;
             }
             let events = client.follow_topic(&topic, from.as_deref()).await?;
             recv::follow(session, events, count, false).await
         }
         TopicCommand::List => list(session).await,
-        TopicCommand::Drop { topic } => {
-            let done = session.client()?.keep_topic(topic.clone(), false).await?;
+        TopicCommand::Drop { topic, subscriber } => {
+            let done = session.client()?.keep_topic(topic.clone(), false, subscriber).await?;
             let text = match done.changed {
                 true => format!("unsubscribed from {topic}\n"),
                 false => format!("no persistent subscription to {topic}\n"),

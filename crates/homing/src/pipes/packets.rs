@@ -17,6 +17,7 @@ use parking_lot::Mutex;
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::UdpSocket;
 use tokio::sync::Notify;
+use tokio::task::AbortHandle;
 use tokio::time::Instant;
 
 use super::dial::{Dialer, Preamble, is_transient};
@@ -30,7 +31,7 @@ pub(crate) const PREAMBLE: Preamble = Preamble {
 };
 /// The queue length per stream. Overflow drops the oldest datagram.
 const QUEUE_MAX: usize = 256;
-/// The maximum number of concurrent UDP clients. Datagrams from any others are dropped.
+/// The maximum number of concurrent UDP clients. Another takes the place of the longest silent one.
 const FLOWS_MAX: usize = 1_024;
 /// A stream that is idle for this long is closed.
 const IDLE_MAX: Duration = Duration::from_secs(60);
@@ -63,7 +64,24 @@ impl Queue {
     }
 }
 
-type Flows = Arc<Mutex<BTreeMap<SocketAddr, Arc<Queue>>>>;
+/// The stream of one client.
+struct Flow {
+    queue: Arc<Queue>,
+    last_sent: Instant,
+    task: AbortHandle,
+}
+
+/// Makes room for another flow. A resolver sends each query from a new port, and never returns to it.
+fn make_room(flows: &mut BTreeMap<SocketAddr, Flow>) {
+    if flows.len() < FLOWS_MAX {
+        return;
+    }
+    let rank = |flow: &Flow| (!flow.task.is_finished(), flow.last_sent);
+    let oldest = flows.iter().min_by_key(|(_, flow)| rank(flow)).map(|(from, _)| *from);
+    if let Some(flow) = oldest.and_then(|from| flows.remove(&from)) {
+        flow.task.abort();
+    }
+}
 
 /// Forwards datagrams from `socket` forever, with one stream per client address. Unless it
 /// `is_shared`, only this user and root are served.
@@ -74,37 +92,36 @@ pub(crate) async fn forward(
     is_shared: bool,
 ) -> ! {
     let socket = Arc::new(socket);
-    let flows = Flows::default();
+    let mut flows = BTreeMap::<SocketAddr, Flow>::new();
     let mut buffer = vec![0; DATAGRAM_BYTES_MAX];
     loop {
         // Errors here are ICMP reports about earlier datagrams.
         let Ok((length, from)) = socket.recv_from(&mut buffer).await else { continue };
-        let mut table = flows.lock();
-        if let Some(queue) = table.get(&from) {
-            queue.push(&buffer[..length]);
-        } else if table.len() < FLOWS_MAX {
-            let queue = Arc::new(Queue::default());
-            queue.push(&buffer[..length]);
-            table.insert(from, queue.clone());
-            let (dialler, socket, flows) = (dialler.clone(), socket.clone(), flows.clone());
-            tokio::spawn(async move {
-                let opened = async {
-                    if !is_shared {
-                        homing_gateway::check_sender(from).await?;
-                    }
-                    dialler.until(Instant::now() + timeout, is_transient).await
-                };
-                match opened.await {
-                    Ok(stream) => {
-                        pump(stream, &queue, Program { socket: &socket, at: Some(from) }).await;
-                    }
-                    Err(error) => {
-                        output::inform_of_failure(&format!("datagrams from {from}"), &error)
-                    }
-                }
-                flows.lock().remove(&from);
-            });
+        if let Some(flow) = flows.get_mut(&from).filter(|flow| !flow.task.is_finished()) {
+            flow.queue.push(&buffer[..length]);
+            flow.last_sent = Instant::now();
+            continue;
         }
+
+        make_room(&mut flows);
+        let queue = Arc::new(Queue::default());
+        queue.push(&buffer[..length]);
+        let (dialler, socket, packets) = (dialler.clone(), socket.clone(), queue.clone());
+        let task = tokio::spawn(async move {
+            let opened = async {
+                if !is_shared {
+                    homing_gateway::check_sender(from).await?;
+                }
+                dialler.until(Instant::now() + timeout, is_transient).await
+            };
+            match opened.await {
+                Ok(stream) => {
+                    pump(stream, &packets, Program { socket: &socket, at: Some(from) }).await
+                }
+                Err(error) => output::inform_of_failure(&format!("datagrams from {from}"), &error),
+            }
+        });
+        flows.insert(from, Flow { queue, last_sent: Instant::now(), task: task.abort_handle() });
     }
 }
 

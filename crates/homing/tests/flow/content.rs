@@ -57,7 +57,7 @@ fn fetch_follows_references_to_other_ipns_names_but_not_in_a_loop() {
         assert_eq!(std::fs::read(fetched["path"].as_str().unwrap()).unwrap(), b"weights");
     }
 
-    a.json(&["ref", "withdraw", "model"]);
+    a.json(&["ref", "withdraw", "model", "--yes"]);
     let error = a.failure(&["fetch", "stable"]);
     assert!(code(&error) == "withdrawn" && error["why"].as_str().unwrap().contains(&model));
     a.json(&["publish", "stable", &chosen]);

@@ -1,6 +1,6 @@
 //! All layers as one system: an agent on spot hosts moves eleven times in sixty days, with only its
 //! key, and saves a checkpoint on each host. It does so with a chain node of its own, and behind a
-//! hosted provider.
+//! hosted provider. One host names 300 checkpoints, and a delegate saves between two hosts.
 
 use std::collections::BTreeSet;
 use std::os::unix::fs::PermissionsExt;
@@ -24,6 +24,11 @@ const OUTAGE: i64 = 6;
 /// The host during whose life the account is empty, and the one that makes an early export.
 const UNFUNDED: i64 = 4;
 const EXPORTED: i64 = 2;
+/// The host that gives a name to each of many checkpoints, and the one after which a delegate saves.
+const NAMING: i64 = 8;
+const DELEGATING: i64 = 9;
+/// More than an owner announces, so that some of them rest.
+const NAMED_CHECKPOINTS: usize = 300;
 const LOOPBACK: [&str; 2] = ["--listen", "127.0.0.1:0"];
 
 /// What outlives the trainer's hosts.
@@ -208,9 +213,14 @@ impl System {
 fn save(host: &Home, step: &str) -> String {
     let file = host.path("state").display().to_string();
     std::fs::write(&file, step).unwrap();
-    let published =
-        host.until_ok(&["publish", "model", "--file", &file, "--keepers", "hub", "--wait"]);
+    let published = host.until_ok(&["publish", "model", "--file", &file, "--keepers", "hub"]);
     text(&published["value"])
+}
+
+/// Gives a checkpoint many names, and returns their IPNS names.
+fn name_checkpoints(host: &Home, value: &str) -> Vec<String> {
+    let publish = |step| text(&host.until_ok(&["publish", &format!("run/{step}"), value])["ipns"]);
+    (0..NAMED_CHECKPOINTS).map(publish).collect()
 }
 
 #[test]
@@ -231,7 +241,8 @@ fn story(is_hosted: bool) {
     let mut host = system.boot(None);
     let address = text(&host.json(&["info"])["address"]);
     until_confirmed(&host);
-    let (mut saved, mut early) = (Vec::new(), String::new());
+    let (mut saved, mut early, mut named) = (Vec::new(), String::new(), Vec::new());
+    let delegation = system.hub.path("model.delegation").display().to_string();
     for moves in 0..=MOVES {
         println!("host {moves}");
         system.call_vault();
@@ -249,6 +260,12 @@ fn story(is_hosted: bool) {
         if moves == EXPORTED {
             early = system.export(&host, "early.json");
         }
+        if moves == NAMING {
+            named = name_checkpoints(&host, saved.last().unwrap());
+        }
+        if moves == DELEGATING {
+            host.json(&["ref", "delegate", "model", "--to", &delegation]);
+        }
         if moves == MOVES {
             break;
         }
@@ -256,8 +273,19 @@ fn story(is_hosted: bool) {
             host.json(&["down"]);
         }
         host.kill();
+        if moves == DELEGATING {
+            for value in ["/ipfs/bafkqaalb", "/ipfs/bafkqaalc"] {
+                system.hub.json(&["publish", "model", value, "--delegation", &delegation]);
+                saved.push(value.to_owned());
+            }
+        }
         system.step_to((moves + 1) * DAYS / MOVES);
         host = system.boot(Some(&host));
+    }
+
+    // The records of those names are more than a week old, so later hosts must have renewed them.
+    for name in &named {
+        system.stranger.until_ok(&["resolve", name]);
     }
 
     // Another agent on the account starts from the last model, and trains on.
@@ -280,7 +308,9 @@ fn story(is_hosted: bool) {
     assert!(outdated.code == 9 && outdated.stderr.contains("a later version"), "{outdated:?}");
     // Every host's log has a checkpoint, and so has the other agent's; and each agent has a list.
     assert_eq!(system.check_events() as i64, MOVES + 1 + 3);
-    let (reference, places) = (&verified["references"][0], &verified["places"]);
+    let (references, places) = (verified["references"].as_array().unwrap(), &verified["places"]);
+    assert_eq!(references.len(), NAMED_CHECKPOINTS + 1);
+    let reference = references.iter().find(|it| it["label"] == "model").unwrap();
     let versions = reference["versions"].as_array().unwrap();
     assert_eq!(versions.iter().map(|it| text(&it["value"])).collect::<Vec<_>>(), saved);
     assert!(versions.is_sorted_by_key(|it| it["block"].as_u64().unwrap()), "{verified}");

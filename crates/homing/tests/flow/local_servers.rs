@@ -110,7 +110,7 @@ fn a_web_page_does_not_look_local_through_a_forward() {
     let (a, b, _relay, _) = pair();
     let web = Web::start(&b.path("gate"));
     b.json(&["expose", &web.port.to_string(), "--name", "web"]);
-    let (_forward, place) = forward(&a, &["0", "agent-b:web"]);
+    let (_forward, place) = forward(&a, &["0", "agent-b:web", "--shared"]);
     let received = |host: &str, page: &str| {
         let headers = format!("host: {host}\r\norigin: http://{page}\r\n");
         let (_, body) = request(&place, "GET /", &headers, "");

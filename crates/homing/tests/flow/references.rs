@@ -144,7 +144,7 @@ fn a_reference_can_be_exported_and_withdrawn() {
     assert!(asked.stdout.contains("skipped because it is not trusted"), "{asked:?}");
     a.json(&["publish", "model", FIRST, "--keepers", "agent-b"]);
 
-    let over = a.json(&["ref", "withdraw", "model"]);
+    let over = a.json(&["ref", "withdraw", "model", "--yes"]);
     assert_eq!(over["state"], "withdrawn");
     let error = until_unresolved(&b, "agent-a/model");
     assert_eq!(error["code"], "withdrawn", "{error}");
@@ -175,6 +175,6 @@ fn a_delegate_publishes_one_reference_and_its_owner_follows_and_takes_it_back() 
     c.until_json(&["resolve", &reference], |found| found["value"] == second);
     // The owner adopts the version and records it in its history.
     a.until_json(&["ref", "history", "model"], |history| history["versions"][1]["value"] == second);
-    a.json(&["ref", "withdraw", "model"]);
+    a.json(&["ref", "withdraw", "model", "--yes"]);
     b.until_error(&["publish", "model", FIRST, "--delegation", to], "withdrawn");
 }

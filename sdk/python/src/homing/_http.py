@@ -98,7 +98,7 @@ def _raising(on_error: type[Exception], on_timeout: type[Exception]) -> Iterator
 async def disambiguate(tunnel: Tunnel, where: Route) -> Route:
     """Reads a host that ends in `A.B` as a member if B is a fleet, as the gateway does."""
     if where.as_member:
-        fleets = (await tunnel.api.call(get("/v1/fleets")))["fleets"]
+        fleets = (await tunnel.api.call(get("/v1/fleets", brief=True)))["fleets"]
         if any(fleet["name"] == where.as_member.peer.rpartition(".")[2] for fleet in fleets):
             return where.as_member
     return dataclasses.replace(where, as_member=None)

@@ -12,6 +12,7 @@ mod survey;
 mod update;
 
 pub use self::destination::Destination;
+pub use self::placed::FileDestination;
 pub use self::plan::Overwrite;
 pub use self::review::Review;
 pub(crate) use self::source::Source;

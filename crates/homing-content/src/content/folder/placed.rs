@@ -5,7 +5,7 @@
 //! Without a record, everything in a destination counts as the user's.
 
 use std::collections::BTreeMap;
-use std::fs::{DirBuilder, Metadata};
+use std::fs::{DirBuilder, File, Metadata};
 use std::io;
 use std::os::unix::ffi::OsStrExt;
 use std::os::unix::fs::{DirBuilderExt, MetadataExt};
@@ -17,6 +17,7 @@ use minicbor::bytes::ByteVec;
 use minicbor::{Decode, Encode};
 
 use super::manifest::inside;
+use crate::content::copy::hash;
 use crate::content::limits::{DESTINATIONS_MAX, REFERENCES_PER_DESTINATION_MAX};
 use crate::content::store::shelves::{FileStamp, Shelf, Shelves, id_of};
 
@@ -161,6 +162,52 @@ impl Placed {
             let _ = std::os::unix::fs::chown(path, Some(owner.uid()), Some(owner.gid()));
         }
         Ok(())
+    }
+}
+
+/// The destination of content that is a single file.
+pub struct FileDestination<'a> {
+    /// The store, which remembers what was last fetched there.
+    pub shelves: &'a Shelves,
+    /// The absolute path of the file.
+    pub path: &'a Path,
+}
+
+impl FileDestination<'_> {
+    /// Returns whether replacing the file loses nothing that a user has written. That is so if it is
+    /// missing or empty, if a fetch has written it, or if it is `cid` or a version in its `lineage`.
+    ///
+    /// # Errors
+    /// If the file cannot be read.
+    pub fn is_replaceable(&self, cid: ContentId, lineage: &[String]) -> io::Result<bool> {
+        let Some(found) = self.path.metadata().ok().filter(|found| found.len() > 0) else {
+            return Ok(true);
+        };
+        let [_, record] = paths(self.shelves, self.path);
+        let placed: Option<Placed> =
+            std::fs::read(record).ok().and_then(|bytes| minicbor::decode(&bytes).ok());
+        let written = placed.and_then(|placed| placed.entries.into_values().next().flatten());
+        if is_untouched(written.as_ref(), &found) {
+            return Ok(true);
+        }
+
+        let present = hash(&File::open(self.path)?)?;
+        Ok(present == cid
+            || written.is_some_and(|file| file.cid == present)
+            || Lineage::of(lineage).versions.contains(&present))
+    }
+
+    /// Remembers that a fetch has just written `cid` there.
+    ///
+    /// # Errors
+    /// If the store cannot be written.
+    pub fn note(&self, cid: ContentId) -> io::Result<()> {
+        let found = self.path.metadata()?;
+        let mut placed = Placed::new(cid, &found);
+        placed
+            .entries
+            .insert(Vec::new().into(), Some(PlacedFile { cid, stamp: FileStamp::of(&found) }));
+        placed.save_around(self.shelves, self.path, || Ok(()))
     }
 }
 

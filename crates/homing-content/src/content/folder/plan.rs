@@ -2,7 +2,7 @@
 //!
 //! | in the destination | not in the next version | in the next version |
 //! |---|---|---|
-//! | written by a fetch of this reference | removed, unless it has been edited | replaced |
+//! | written by a fetch of this reference | removed, unless it has been edited | replaced, but refused if it has been edited |
 //! | written for another reference | kept | refused, unless it is equal or all of its files are there |
 //! | anything else | kept | refused, unless it is equal |
 //!
@@ -169,11 +169,11 @@ impl<'a> Plan<'a> {
             if is_equal && has_mode {
                 return Ok(FileStamp::of(found));
             }
-            if !is_equal && self.overwrite == Overwrite::Fetched && !self.may_replace(&path) {
-                if !self.others.iter().any(|it| it.entries.contains_key(&path)) {
-                    return Err(in_the_way(&path));
+            if !is_equal && self.overwrite == Overwrite::Fetched {
+                self.check_unedited(&path, found)?;
+                if !self.may_replace(&path) {
+                    self.contested.push(path.clone());
                 }
-                self.contested.push(path.clone());
             }
             self.staging_of(&path)?.hold(&local, found);
         }
@@ -245,6 +245,29 @@ impl<'a> Plan<'a> {
     /// Returns what the last fetch of this reference has put at a path: `Some(None)` is a directory.
     fn recorded(&self, path: &ByteVec) -> Option<Option<PlacedFile>> {
         self.previous.iter().find_map(|it| it.entries.get(path).copied())
+    }
+
+    /// Fails unless a path has what some fetch has put there. A file that was only touched has.
+    fn check_unedited(&self, path: &ByteVec, found: &Metadata) -> io::Result<()> {
+        let records = self.previous.iter().chain(&self.others);
+        let written: Vec<_> = records.filter_map(|placed| placed.entries.get(path)).collect();
+        if written.is_empty() {
+            return Err(in_the_way(path));
+        }
+        if written.iter().any(|file| is_untouched(file.as_ref(), found)) {
+            return Ok(());
+        }
+
+        let cid =
+            found.is_file().then(|| hash(&File::open(inside(self.root, path))?)).transpose()?;
+        if written.iter().any(|file| file.is_some_and(|file| Some(file.cid) == cid)) {
+            return Ok(());
+        }
+        let why = format!(
+            "the folder would replace {}, which was edited after it was fetched",
+            shown(path)
+        );
+        Err(io::Error::new(ErrorKind::DirectoryNotEmpty, why))
     }
 
     /// Returns whether a fetch has put something at a path, and may have done so for this reference.
@@ -321,10 +344,15 @@ impl<'a> Plan<'a> {
             return Err(io::Error::new(ErrorKind::ResourceBusy, why));
         }
         // What a directory contains is judged on its own.
-        let is_replaced =
-            self.obstacles.contains(path) && (found.is_dir() || self.may_replace(path));
-        if is_replaced || self.overwrite > Overwrite::Fetched || self.is_obsolete(path, found) {
+        let is_replaced = self.obstacles.contains(path);
+        if (is_replaced && found.is_dir())
+            || self.overwrite > Overwrite::Fetched
+            || self.is_obsolete(path, found)
+        {
             return Ok(());
+        }
+        if is_replaced && self.may_replace(path) {
+            return self.check_unedited(path, found);
         }
         Err(in_the_way(path))
     }

@@ -19,12 +19,16 @@ impl Context<'_, Connections> {
     /// Charges a message to its budget and notes that the link is alive. Returns whether to handle it.
     pub(crate) fn admit_message(&mut self, id: LinkId, message: &Message) -> bool {
         let (now, kind, budget) = (self.now, message.kind(), protocols::budget(message));
+        // A trusted peer's mail paces itself, since each batch waits for its receipts, and a full inbox
+        // refuses it. A budget would drop what the peer cannot know to be too much.
+        let is_paced = matches!(message, Message::Mail(_))
+            && self.connections.caller_on(id).is_some_and(|(peer, _)| self.is_admitted(peer));
         let Some(link) = self.link_mut(id) else { return false };
         let bucket = match &budget {
             Some(budget) => link.budgets.entry(kind).or_insert_with(|| budget.bucket(now.mono)),
             None => &mut link.messages,
         };
-        let (is_within, peer) = (bucket.take(now.mono), link.peer());
+        let (is_within, peer) = (is_paced || bucket.take(now.mono), link.peer());
         if is_within {
             link.liveness.on_heard(now.mono);
         }

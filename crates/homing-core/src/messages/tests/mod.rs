@@ -309,9 +309,10 @@ fn a_lost_file_receipt_is_recovered() {
 fn events_reach_live_and_persistent_subscribers() {
     let mut pair = Pair::new();
     let publish = |pair: &mut Pair, text: &str| {
-        let told = pair.ends[0].publish(pair.now, &topic("t"), text.as_bytes(), |_| true);
+        let told =
+            pair.ends[0].publish(pair.now, &topic("t"), text.as_bytes(), |_| Standing::Present);
         pair.settle();
-        told.unwrap()
+        told.unwrap().queued
     };
     assert_eq!(publish(&mut pair, "nobody"), 0);
     assert_eq!(pair.ends[1].listen(vec![topic("t")]), Ok(true));
@@ -342,12 +343,17 @@ fn a_flood_of_topics_and_of_events_is_bounded() {
     assert_eq!(pair.ends[1].listen(many(TOPICS_MAX)), Ok(true));
     pair.settle();
     pair.cut = true;
-    let told: usize = (0..LIVE_EVENTS_PEER_MAX + 10)
-        .map(|_| pair.ends[0].publish(pair.now, &topic("t0"), b"x", |_| true).unwrap())
+    let told: usize = (0..OUTBOX_PEER_MAX + 10)
+        .map(|_| {
+            pair.ends[0]
+                .publish(pair.now, &topic("t0"), b"x", |_| Standing::Present)
+                .unwrap()
+                .queued
+        })
         .sum();
-    assert_eq!(told, LIVE_EVENTS_PEER_MAX);
+    assert_eq!(told, OUTBOX_PEER_MAX);
     pair.settle();
-    pair.wait(LIVE_EVENT_LIFETIME.as_secs() + 61);
+    pair.wait(2 * (limits::LIVE_EVENT_LIFETIME.as_secs() + 61));
     assert_eq!(pair.ends[0].view().outbox, 0, "nobody hears of them any more");
 }
 

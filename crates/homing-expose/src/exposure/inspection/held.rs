@@ -26,6 +26,13 @@ impl Default for Budget {
     }
 }
 
+impl Budget {
+    /// Returns an empty share.
+    fn nothing(&self) -> OwnedSemaphorePermit {
+        self.0.clone().try_acquire_many_owned(0).expect("a budget is never closed")
+    }
+}
+
 /// A body that can be read ahead. Whatever fails, all that has been read is still passed on.
 pub(crate) struct HeldBody {
     /// What has been read, and not yet passed on.
@@ -44,8 +51,12 @@ impl HeldBody {
         budget: &Budget,
         received: Option<Arc<AtomicU64>>,
     ) -> Self {
-        let memory = budget.0.clone().try_acquire_many_owned(0).expect("a budget is never closed");
-        Self { start: Bytes::new(), memory, rest: Some(body), received }
+        Self { start: Bytes::new(), memory: budget.nothing(), rest: Some(body), received }
+    }
+
+    /// Returns the body of a request that has none.
+    pub(crate) fn empty(budget: &Budget) -> Self {
+        Self { start: Bytes::new(), memory: budget.nothing(), rest: None, received: None }
     }
 
     /// Returns what has been read ahead.
@@ -144,6 +155,18 @@ impl HeldBody {
     }
 }
 
+/// Bytes that count against the budget until they are freed.
+struct Counted {
+    bytes: Bytes,
+    _share: OwnedSemaphorePermit,
+}
+
+impl AsRef<[u8]> for Counted {
+    fn as_ref(&self) -> &[u8] {
+        &self.bytes
+    }
+}
+
 impl Body for HeldBody {
     type Data = Bytes;
     type Error = BoxError;
@@ -155,12 +178,13 @@ impl Body for HeldBody {
         if self.start.is_empty() {
             return self.poll_rest(cx);
         }
-        // The rest may take long, and must not keep the start's share from other requests.
-        if self.rest.is_some() {
-            let share = self.memory.num_permits();
-            drop(self.memory.split(share));
-        }
-        Poll::Ready(Some(Ok(Frame::data(take(&mut self.start)))))
+        // The share goes with the bytes, since a server that hangs leaves them in a write buffer.
+        let (bytes, permits) = (take(&mut self.start), self.memory.num_permits());
+        let data = match self.memory.split(permits).filter(|_| permits > 0) {
+            Some(_share) => Bytes::from_owner(Counted { bytes, _share }),
+            None => bytes,
+        };
+        Poll::Ready(Some(Ok(Frame::data(data))))
     }
 
     fn is_end_stream(&self) -> bool {

@@ -114,21 +114,26 @@ impl Signs {
                 return None;
             }
         }
-        let is_known = |handle: Handle| {
-            matches!(handle, Handle::Task(id)
-                if id.len() >= UNIQUE_ID_BYTES && caller.owner(Kind::Task, &id) != Owner::Unknown)
-        };
         let is_agent = self.has_mcp_header
-            || self.rest.is_some()
             || (self.accepts_events && path.ends_with("/sse"))
-            || request.headers().contains_key("a2a-version")
-            || request.uri().query().is_some_and(|query| query.contains("A2A-Version"))
             || caller.is_at_agent()
-            || Handle::in_url(path, None).any(is_known);
+            || self.shows_a2a(request, caller);
         if is_agent {
             return Some(TaskSign::Agent);
         }
         self.is_json.then_some(TaskSign::Possible)
+    }
+
+    /// Returns whether the head of a request says that it is A2A, or names a task that is known.
+    pub(crate) fn shows_a2a<B>(&self, request: &Request<B>, caller: &CallerTasks) -> bool {
+        let is_known = |handle: Handle| {
+            matches!(handle, Handle::Task(id)
+                if id.len() >= UNIQUE_ID_BYTES && caller.owner(Kind::Task, &id) != Owner::Unknown)
+        };
+        self.rest.is_some()
+            || request.headers().contains_key("a2a-version")
+            || request.uri().query().is_some_and(|query| query.contains("A2A-Version"))
+            || Handle::in_url(request.uri().path(), None).any(is_known)
     }
 
     /// Returns `None` if a POST cannot have roots, and otherwise whether it is certainly MCP.

@@ -16,7 +16,7 @@ use futures_util::stream::{BoxStream, StreamExt, try_unfold};
 use homing_mcp::rules::strict::Doubt;
 use homing_mcp::tasks::{Abridger, Piece};
 use homing_mcp::wire::MESSAGE_BYTES_MAX;
-use homing_os::disk::check_space;
+use homing_os::disk::Reservation;
 use homing_os::random::random_seed;
 use homing_os::task;
 use http_body_util::BodyExt;
@@ -90,14 +90,21 @@ impl Json {
         let nonce = *random_seed().first_chunk().expect("a seed is longer");
         let mut abridger = Abridger::new(u128::from_be_bytes(nonce));
         let mut deadline = pin!(sleep(BODY_TIMEOUT));
-        // What may arrive before the deadline and the free space are looked at again.
+        let mut disk = Reservation::default();
+        // What may arrive before the deadline is set again.
         let mut step_bytes = 0;
         loop {
             if step_bytes == 0 {
                 step_bytes = MESSAGE_BYTES_MAX;
                 deadline.set(sleep(BODY_TIMEOUT));
-                check_space(folder, step_bytes as u64).map_err(io::Error::other)?;
             }
+            // With its whole length reserved, a body that is admitted also ends.
+            if disk.bytes() == 0 && !body.is_end_stream() {
+                let bytes = body.size_hint().exact().unwrap_or(MESSAGE_BYTES_MAX as u64);
+                disk = Reservation::new(folder, bytes.min(SPOOLED_BYTES_MAX as u64))
+                    .map_err(io::Error::other)?;
+            }
+
             let frame = tokio::select! {
                 frame = body.frame() => frame,
                 () = &mut deadline => return Err(Doubt::Incomplete.into()),
@@ -115,6 +122,7 @@ impl Json {
                 body.reserve(abridger.held_bytes())?;
                 room.merge(reserve(aside.len())?);
                 file.write_all(&aside).await?;
+                disk.spend(piece.len() as u64);
             }
         }
         file.flush().await?;

@@ -7,6 +7,7 @@ use hyper::{HeaderMap, Method, Request, StatusCode, Uri};
 
 use super::{Answer, Proxy, error_response, no_header_file};
 use crate::exposure::announced::RootRequest;
+use crate::exposure::own_urls::CallerBase;
 use crate::exposure::roots::FilteredBody;
 use crate::exposure::secret::{self, SecretHeaders};
 use crate::exposure::{headers, overrides};
@@ -14,6 +15,7 @@ use crate::exposure::{headers, overrides};
 /// What the response to a rewritten request depends on.
 pub(super) struct Rewritten {
     pub(super) is_upgrade: bool,
+    pub(super) caller: CallerBase,
     pub(super) mask: Option<Box<secret::Mask>>,
     pub(super) root: Option<RootRequest>,
 }
@@ -27,12 +29,12 @@ impl Proxy {
         identity: &headers::Identity,
     ) -> Result<Rewritten, Box<Answer>> {
         let invalid = |why: &str| error_response(StatusCode::BAD_REQUEST, "usage", why);
-        let public = request.uri().clone();
+        let (public, caller) = (request.uri().clone(), CallerBase::of(request));
         let is_upgrade = self.prepare(request).map_err(invalid)?.is_some();
         let mask = self.introduce(request.headers_mut(), identity).await;
         let mask = mask.ok_or_else(no_header_file)?;
         let root = self.reroute(peer, &public, request).map_err(invalid)?;
-        Ok(Rewritten { is_upgrade, mask, root })
+        Ok(Rewritten { is_upgrade, caller, mask, root })
     }
 
     /// Adds the secret headers and returns their mask, or else adds the caller's identity. Returns
@@ -103,15 +105,15 @@ impl Proxy {
     pub(super) fn uri(&self, asked: &Uri) -> Result<Uri, &'static str> {
         let path = asked.path_and_query().cloned();
         let mut path = path.unwrap_or_else(|| PathAndQuery::from_static("/"));
-        if !self.base.is_empty() {
+        if !self.own.base.is_empty() {
             // `*` means the whole server (RFC 9112 §3.2.4), of which only a part may be exposed.
-            if leaves(path.path()) || (path == "*" && self.base != "/") {
+            if leaves(path.path()) || (path == "*" && self.own.base != "/") {
                 return Err("the path is outside the exposed URL");
             }
             // Many servers distinguish `/mcp` from `/mcp/`, so keep the exposed spelling.
             let below = match path.path() {
-                "/" => path.as_str().replacen('/', &self.base, 1),
-                _ => format!("{}{path}", self.base.trim_end_matches('/')),
+                "/" => path.as_str().replacen('/', &self.own.base, 1),
+                _ => format!("{}{path}", self.own.base.trim_end_matches('/')),
             };
             path = below.parse().map_err(|_| "the path is invalid")?;
         }

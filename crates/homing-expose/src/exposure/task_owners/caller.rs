@@ -1,6 +1,7 @@
 //! The table of owners, as one caller of one service sees it.
 
 use std::path::Path;
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, LazyLock};
 
 use data_encoding::{BASE64URL_NOPAD, HEXLOWER};
@@ -44,6 +45,17 @@ impl ServiceTasks {
 pub(crate) struct CallerTasks {
     pub(crate) service: Arc<ServiceTasks>,
     pub(crate) peer: NodeId,
+    pub(crate) removed: TasksRemoved,
+}
+
+/// Whether a response has lost a task of another caller. The call log reads it when the response ends.
+#[derive(Clone, Default)]
+pub(crate) struct TasksRemoved(Arc<AtomicBool>);
+
+impl TasksRemoved {
+    pub(crate) fn is_set(&self) -> bool {
+        self.0.load(Ordering::Relaxed)
+    }
 }
 
 impl CallerTasks {
@@ -86,11 +98,13 @@ impl Caller for CallerTasks {
 
     /// After a move, the new host knows no owners, and only the server can say whose a task is.
     fn is_listed(&self, task: &str) -> bool {
-        match self.owner(Kind::Task, task) {
+        let is_listed = match self.owner(Kind::Task, task) {
             Owner::Caller => true,
             Owner::Another => false,
             Owner::Unknown => self.service.has_scoped_lists,
-        }
+        };
+        self.removed.0.fetch_or(!is_listed, Ordering::Relaxed);
+        is_listed
     }
 
     /// It is a UUID, as some servers require. Others can work it out, and so may have taken it.

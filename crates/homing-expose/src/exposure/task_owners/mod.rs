@@ -5,5 +5,5 @@ mod limits;
 mod store;
 mod table;
 
-pub(super) use self::caller::{CallerTasks, ServiceTasks};
+pub(super) use self::caller::{CallerTasks, ServiceTasks, TasksRemoved};
 pub(super) use self::store::TaskOwners;

@@ -7,7 +7,7 @@ use homing_gateway::hop::expects_continue;
 use homing_mcp::headers::{NAME, field_value};
 use homing_mcp::observe::{Framing, Observer};
 use homing_mcp::rules::strict::Doubt;
-use homing_mcp::tasks::{Asked, Caller, Format, Kind, Screen};
+use homing_mcp::tasks::{Asked, Caller, Format, Kind, Screen, words_of_path};
 use http_body_util::Full;
 use hyper::body::{Body, Bytes};
 use hyper::header::{ACCEPT_ENCODING, HeaderValue, RANGE};
@@ -16,6 +16,7 @@ use memchr::memmem;
 use tokio::time::timeout;
 
 use super::response::Reader;
+use crate::exposure::context::{Content, StreamContext};
 use crate::exposure::headers::is_plain_ascii;
 use crate::exposure::inspection::{
     BODY_TIMEOUT, Json, RequestBody, Signs, TaskSign as Sign, Unheld, state_length,
@@ -28,6 +29,7 @@ pub(crate) async fn screen(
     request: &mut Request<RequestBody>,
     signs: &Signs,
     caller: CallerTasks,
+    context: &StreamContext,
 ) -> Result<Option<Box<Reader>>, Box<Response<Full<Bytes>>>> {
     let Some(sign) = signs.of_tasks(request, &caller) else { return Ok(None) };
     let mut asked = Asked { has_session: signs.has_session, ..Asked::default() };
@@ -38,7 +40,7 @@ pub(crate) async fn screen(
         asked.is_unread = true;
         return Ok(Some(Box::new(Reader::new(caller, asked, None, true))));
     }
-    if sign == Sign::Agent {
+    if sign == Sign::Agent && is_rest(request, signs, &caller, context).await {
         screen_url(request, &caller, &mut asked).ok_or_else(|| refusal(&Doubt::Size.into()))?;
     }
     let read = Box::pin(screen_body(request, signs, sign, &caller, &mut asked)).await;
@@ -82,6 +84,21 @@ fn may_pass(why: &Unheld, sign: Sign, signs: &Signs, caller: &CallerTasks) -> bo
         }
         (Sign::Agent, _) => false,
     }
+}
+
+/// Returns whether a request's URL may be one of A2A's REST binding.
+async fn is_rest<B>(
+    request: &mut Request<B>,
+    signs: &Signs,
+    caller: &CallerTasks,
+    context: &StreamContext,
+) -> bool {
+    let Content::Proxy(proxy) = &context.host.content else { return true };
+    let path = request.uri().path();
+    if signs.shows_a2a(request, caller) || !words_of_path(path).iter().any(|word| word == "tasks") {
+        return true;
+    }
+    !Box::pin(proxy.rest.excludes(path, proxy, context)).await
 }
 
 /// Returns `None` if the URL has become too long.

@@ -63,6 +63,7 @@ impl Reader {
         let Some(format) = format.filter(|_| has_answer && !is_compressed) else {
             return Ok(response.map(ScreenedBody::unread));
         };
+        response.extensions_mut().insert(self.caller.removed.clone());
         let is_json_list = self.asked.lists && format == Format::Json;
         let output = Output::new(format, self.asked);
         if is_json_list {

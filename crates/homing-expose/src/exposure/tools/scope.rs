@@ -92,7 +92,7 @@ impl ServiceState {
     }
 
     pub(crate) fn tasks_of(&self, peer: NodeId) -> Option<CallerTasks> {
-        self.tasks.clone().map(|service| CallerTasks { service, peer })
+        self.tasks.clone().map(|service| CallerTasks { service, peer, removed: Default::default() })
     }
 }
 

@@ -100,6 +100,14 @@ async fn open_pool(url: &str, size: u32) -> Outcome<PgPool> {
     Ok(pool.acquire_timeout(timeout.unwrap_or(ACQUIRE_TIMEOUT)).connect_with(options).await?)
 }
 
+/// Begins a transaction that takes a lock which all registries share.
+///
+/// A host that loses its network says nothing, and its locks would last until TCP gives up. So the
+/// server itself ends a transaction that falls silent, and a wait that lasts longer than that. The
+/// settings are local to the transaction, as a pooler requires.
+const BEGIN_LOCKING: &str = "BEGIN; SET LOCAL idle_in_transaction_session_timeout = '10s'; \
+    SET LOCAL tcp_user_timeout = '10s'; SET LOCAL lock_timeout = '20s'";
+
 type Statement<'q> = sqlx::query::Query<'q, Postgres, PgArguments>;
 
 /// Creates an unnamed statement, which must run inside a transaction.
@@ -140,7 +148,7 @@ impl From<sqlx::Error> for StorageError {
         use sqlx::Error as E;
         let code = error.as_database_error().and_then(|e| e.code()).unwrap_or_default();
         // 53100: disk full. 08: connection. 53: out of resources. 57: cancelled or restarting.
-        // 55P03: lock timeout. 25006: read-only, as during a failover.
+        // 55P03: lock timeout. 25006: read-only, as during a failover. 25P03: silent for too long.
         if code == "53100" {
             return Self::Full;
         }
@@ -153,8 +161,9 @@ impl From<sqlx::Error> for StorageError {
                 | E::WorkerCrashed
                 | E::Protocol(_)
         );
-        let passing =
-            ["08", "53", "57", "55P03", "25006"].iter().any(|class| code.starts_with(class));
+        let passing = ["08", "53", "57", "55P03", "25006", "25P03"]
+            .iter()
+            .any(|class| code.starts_with(class));
         Self::Database {
             what: error.to_string(),
             retryable: lost || passing || is_conflict(&error),
@@ -321,11 +330,12 @@ impl Storage for PostgresStorage {
         write::sweep(self, now).await
     }
 
-    async fn ready(&self) -> Outcome<()> {
-        self.all(statement("SELECT 1 FROM ledger")).await.map(drop)
-    }
-
     async fn writable(&self) -> Outcome<()> {
-        self.all(statement("UPDATE ledger SET known = known WHERE FALSE")).await.map(drop)
+        // This fails on a standby, and waits for the same lock as a write. A probe's caller does not
+        // wait long, and writers that are well hold the lock for milliseconds.
+        let begin = format!("{BEGIN_LOCKING}; SET LOCAL lock_timeout = '3s'");
+        let mut transaction = self.pool.begin_with(AssertSqlSafe(begin)).await?;
+        statement("SELECT 1 FROM ledger FOR UPDATE").execute(&mut *transaction).await?;
+        Ok(transaction.rollback().await?)
     }
 }

@@ -82,7 +82,9 @@ CREATE INDEX deleted_servers_by_time ON deleted_servers (at ASC);
 
 /// Brings the schema up to date, or refuses a newer one.
 pub(super) async fn prepare(pool: &PgPool) -> Result<(), StorageError> {
-    let mut transaction = pool.begin().await?;
+    // Another instance's migration may take long, and is awaited for as long as that instance lives.
+    let begin = format!("{}; SET LOCAL lock_timeout = 0", super::BEGIN_LOCKING);
+    let mut transaction = pool.begin_with(sqlx::AssertSqlSafe(begin)).await?;
     let lock = statement("SELECT pg_advisory_xact_lock($1)").bind(LOCK);
     lock.execute(&mut *transaction).await?;
     transaction

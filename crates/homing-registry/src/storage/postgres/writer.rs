@@ -11,7 +11,7 @@ use sqlx::{Connection, PgConnection, PgPool};
 use tokio::sync::mpsc;
 
 use super::save::Tables;
-use super::{commit_failed, is_conflict};
+use super::{BEGIN_LOCKING, commit_failed, is_conflict};
 use crate::storage::StorageError;
 use crate::storage::verified::VerifiedCache;
 use crate::storage::words::IndexedText;
@@ -95,7 +95,7 @@ impl Worker {
         connection: &mut PgConnection,
         jobs: &[Job],
     ) -> Result<Vec<Answer>, Failure> {
-        let mut transaction = connection.begin().await?;
+        let mut transaction = connection.begin_with(BEGIN_LOCKING).await?;
         let mut tables = Tables::lock(&mut transaction, &self.verified).await?;
         let works: Vec<_> = jobs.iter().map(|job| &job.work).collect();
         let batches: Vec<_> = works.chunk_by(|a, b| a.shares_batch() && b.shares_batch()).collect();

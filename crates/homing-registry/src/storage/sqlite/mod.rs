@@ -336,8 +336,4 @@ impl Storage for SqliteStorage {
     async fn writable(&self) -> Outcome<()> {
         self.writer.writable()
     }
-
-    async fn ready(&self) -> Outcome<()> {
-        self.read(|connection, _| Ok(connection.query_row("SELECT 1", [], |_| Ok(()))?)).await
-    }
 }

@@ -155,7 +155,7 @@ async fn other_agents(client: &Client, name: &Service) -> Result<Vec<Service>, A
 /// Warns about interfaces on another local port, such as gRPC, which the service does not reach.
 fn warn_about_other_ports(card: &Card, origin: &Url) {
     for interface in card.interfaces().iter().filter(|interface| interface.is_local()) {
-        let port = Url::parse(interface.url).ok().and_then(|url| url.port_or_known_default());
+        let port = interface.address().ok().and_then(|url| url.port_or_known_default());
         if let Some(port) = port.filter(|port| Some(*port) != origin.port_or_known_default()) {
             output::inform(&format!(
                 "warning: the card advertises port {port}, but only {origin} is exposed"

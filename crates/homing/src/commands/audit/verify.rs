@@ -44,7 +44,7 @@ pub(crate) struct Expectations {
     /// Require the proof to be about the agent with this address or node ID
     #[arg(long, value_name = "ADDRESS", value_parser = Agent::parse)]
     agent: Option<Agent>,
-    /// Fail on every warning, such as an unknown TPM key, a gap in a history, or an entry that is
+    /// Fail on every warning, such as an unknown TPM key, a block that is not final, or an entry that is
     /// neither cosigned nor anchored
     #[arg(long)]
     pub(crate) strict: bool,

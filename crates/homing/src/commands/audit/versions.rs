@@ -101,7 +101,7 @@ pub(super) fn find_file<'a>(
     })
 }
 
-/// Shows a verified history. With a `chain`, a version that may be missing is an error.
+/// Shows a verified history. A version that may be missing is an error, and so is a stolen key.
 pub(super) fn judge(
     session: &Session,
     history: &History,
@@ -118,19 +118,21 @@ pub(super) fn judge(
             words::duration(age)
         )
     });
-    comparison.doubts.extend(stalled.clone());
-    let mut failures = Vec::new();
-    if strict || chain.is_some() {
-        // The versions' own links and the chain show whether the other kinds have cost one.
-        let counts = |kind| strict || !matches!(kind, GapKind::Unlinked | GapKind::MissingEntries);
-        let gaps = history.gaps.iter().filter(|gap| counts(gap.kind));
-        let begun = |log: &str| log.rsplit('/').next().unwrap_or_default().to_owned();
-        failures.extend(comparison.gaps.iter().cloned());
-        failures.extend(gaps.map(|gap| format!("log {}: {}", begun(&gap.log), gap.text)));
-        failures.extend(comparison.warnings.iter().filter(|_| strict).cloned());
+
+    // The versions' own links and the chain show whether these kinds of gap have cost a version.
+    let is_settled = |kind| {
+        !strict && chain.is_some() && matches!(kind, GapKind::Unlinked | GapKind::MissingEntries)
+    };
+    let gaps = history.gaps.iter().filter(|gap| !is_settled(gap.kind));
+    let begun = |log: &str| log.rsplit('/').next().unwrap_or_default().to_owned();
+    let mut failures = Vec::from_iter(stalled);
+    failures.append(&mut comparison.gaps);
+    failures.extend(gaps.map(|gap| format!("log {}: {}", begun(&gap.log), gap.text)));
+    failures.append(&mut comparison.doubts);
+    if strict {
+        failures.append(&mut comparison.warnings);
     }
     if !failures.is_empty() {
-        failures.splice(0..0, stalled);
         return Err(ApiError::new(Code::AuditChainBroken, "the history is not proven complete")
             .why(output::escape(&words::abridged(failures.into_iter(), GAPS_SHOWN_MAX).join("; ")))
             .hint(
@@ -150,8 +152,7 @@ pub(super) fn judge(
         newest_block: chain.map(|it| BlockView { number: it.newest, time: it.newest_time.into() }),
         age,
         file,
-        doubts: comparison.doubts,
-        warnings: [comparison.gaps, comparison.warnings].concat(),
+        warnings: comparison.warnings,
     };
     let names = || history.places.iter().map(|place| place.log.clone()).collect();
     session.finish(&view, names, || view.text(session))
@@ -173,8 +174,6 @@ struct ProvenView<'a> {
     /// The value of the version that `--file` is.
     #[serde(skip_serializing_if = "Option::is_none")]
     file: Option<&'a str>,
-    /// What limits the check, and does not fail `--strict`.
-    doubts: Vec<String>,
     warnings: Vec<String>,
 }
 
@@ -260,7 +259,7 @@ impl ProvenView<'_> {
         }
         let count: usize = self.references.iter().map(|it| it.versions.len()).sum();
         let versions = words::count(count, "version");
-        text += &match (self.on_chain, self.warnings.is_empty() && self.doubts.is_empty()) {
+        text += &match (self.on_chain, self.warnings.is_empty()) {
             (false, _) if count == 0 => String::new(),
             (false, _) => format!("\n{versions} signed; compare them with a chain with --rpc\n"),
             (true, true) => format!(
@@ -269,12 +268,7 @@ impl ProvenView<'_> {
             ),
             (true, false) => format!("\n! {versions} on the chain, in order\n"),
         };
-        text.extend(
-            self.warnings
-                .iter()
-                .chain(&self.doubts)
-                .map(|it| format!("  warning: {}\n", output::escape(it))),
-        );
+        text.extend(self.warnings.iter().map(|it| format!("  warning: {}\n", output::escape(it))));
         text
     }
 }

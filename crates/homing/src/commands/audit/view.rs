@@ -7,9 +7,7 @@ use homing_api::Stamp;
 use homing_api::calls::Call;
 use homing_audit_log::{ExportSummary, ReviewSummary};
 use homing_core::audit::bundle::Verified;
-use homing_core::audit::{
-    Cosignature, EntryError, Fact, Hash, NoteKey, ProofBundle, UnverifiedEntry,
-};
+use homing_core::audit::{Cosignature, Fact, Hash, NoteKey, ProofBundle};
 use homing_types::{NodeId, RelayRef, Wall};
 use serde::Serialize;
 use serde_json::json;
@@ -34,11 +32,7 @@ pub(super) struct EntryView {
 }
 
 impl EntryView {
-    pub(super) fn read(index: u64, bytes: &[u8]) -> Result<Self, EntryError> {
-        Ok(Self::of(index, &UnverifiedEntry::parse(bytes)?.verify()?))
-    }
-
-    fn of(index: u64, entry: &homing_core::audit::SignedEntry) -> Self {
+    pub(super) fn of(index: u64, entry: &homing_core::audit::SignedEntry) -> Self {
         Self {
             schema: "homing.audit_entry/v1",
             index,

@@ -6,6 +6,7 @@ use std::time::Duration;
 
 use homing_api::agent::Info;
 use homing_api::cards::PublishCardRequest;
+use homing_api::documents::FleetQuery;
 use homing_api::documents::ServiceView;
 use homing_api::exposures::{self};
 use homing_api::fleets::Fleet;
@@ -124,7 +125,7 @@ impl Agent {
         Ok(Self {
             info: client.info().await?,
             // The other checks still apply if the fleets cannot be read.
-            fleets: client.fleets().await.map_or_default(|list| list.fleets),
+            fleets: client.fleets(&FleetQuery::BRIEF).await.map_or_default(|list| list.fleets),
             services: client.services().await?.services,
         })
     }

@@ -87,11 +87,13 @@ async fn own_names(session: &Session) -> Result<OwnNames, ApiError> {
 /// Warns about interface URLs that only work on this machine, and suggests mesh URLs instead.
 pub(crate) async fn warn_about_local_urls(session: &Session, card: &Card, service: &str) {
     for interface in card.interfaces().iter().filter(|interface| interface.is_local()) {
-        let (Ok(url), Ok(own)) = (url::Url::parse(interface.url), own_names(session).await) else {
+        let (Ok(url), Ok(own)) = (interface.address(), own_names(session).await) else {
             continue;
         };
         inform(&format!("warning: A2A clients on other machines cannot reach {url}"));
-        inform("  `homing a2a call` works; for other clients, sign a card with this URL instead:");
+        inform(
+            "  they get the card without its signature; to keep that, sign a card with this URL:",
+        );
         inform(&format!("  http://{service}.{}{}", own.host, &url[url::Position::BeforePath..]));
     }
 }

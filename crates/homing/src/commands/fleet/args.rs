@@ -464,6 +464,9 @@ pub(super) struct IssuerArgs {
     /// Drop new members from member lists soon after they stop
     #[arg(long)]
     pub(super) ephemeral: bool,
+    /// Require this audience, if the issuer cannot name the fleet [default: homing:FLEET-ID]
+    #[arg(long, value_name = "AUD")]
+    pub(super) audience: Option<String>,
     /// The issuer's keys: a file, - for standard input, or a URL [default: found by discovery]
     #[arg(long, value_name = "FILE|URL")]
     pub(super) jwks: Option<String>,

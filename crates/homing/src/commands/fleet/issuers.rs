@@ -37,6 +37,7 @@ pub(super) async fn trust(context: &Context<'_>, args: IssuerArgs) -> Outcome {
     let mut request = TrustIssuer::default();
     (request.url, request.claims, request.tags) = (args.issuer, args.claim, args.tag);
     (request.name, request.ephemeral) = (args.name, args.ephemeral);
+    request.audience = args.audience;
     match args.jwks {
         Some(url) if url.contains("://") => request.keys_url = Some(url),
         Some(file) => request.keys = Some(read_input(Path::new(&file), FILE_BYTES_MAX)?),

@@ -3,6 +3,7 @@
 use std::iter::once;
 use std::time::Duration;
 
+use homing_api::documents::FleetQuery;
 use homing_api::documents::{FleetMember, FleetMembers};
 use homing_api::fleets::Membership;
 use homing_api::peers::Presence;
@@ -95,7 +96,8 @@ async fn is_hub(session: &Session) -> Result<bool, ApiError> {
     let info = client.info().await?;
     let has_relay =
         !info.relays.is_empty() && info.serving_relay.is_none() && public::code(&info).is_none();
-    Ok(!has_relay && client.fleets().await?.fleets.iter().all(|fleet| fleet.can_sign))
+    Ok(!has_relay
+        && client.fleets(&FleetQuery::BRIEF).await?.fleets.iter().all(|fleet| fleet.can_sign))
 }
 
 /// Returns whether this agent may be the fleet's creator, whose membership no backup holds and no

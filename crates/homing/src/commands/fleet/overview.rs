@@ -4,6 +4,7 @@ use std::cmp::Reverse;
 use std::collections::BTreeMap;
 use std::time::Duration;
 
+use homing_api::documents::FleetQuery;
 use homing_api::documents::{FleetDelegate, FleetDetails, FleetMember, InvitationStatus};
 use homing_api::fleets::Fleet;
 use homing_api::{HOMING, Stamp};
@@ -20,7 +21,7 @@ const REMOVALS_SHOWN: usize = 20;
 
 pub(super) async fn list(context: &Context<'_>) -> Outcome {
     let joined = match context.daemon {
-        Some(client) => client.fleets().await?.fleets,
+        Some(client) => client.fleets(&FleetQuery::default()).await?.fleets,
         None => {
             context.advise("note: the daemon is not running, so memberships are not shown");
             Vec::new()

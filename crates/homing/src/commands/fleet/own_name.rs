@@ -2,6 +2,7 @@
 
 use std::time::Duration;
 
+use homing_api::documents::FleetQuery;
 use homing_api::fleets::Fleet;
 use homing_api::{ApiError, HOMING};
 use homing_home::machine;
@@ -18,7 +19,7 @@ const POLL_INTERVAL: Duration = Duration::from_millis(100);
 pub(crate) async fn obstacle(session: &Session, wanted: &Name) -> Result<Option<String>, ApiError> {
     let (client, deadline) = (session.client()?, Instant::now() + PATIENCE);
     loop {
-        let fleets = client.fleets().await?.fleets;
+        let fleets = client.fleets(&FleetQuery::BRIEF).await?.fleets;
         let health = client.info().await?.health;
         let behind = fleets.into_iter().find(|fleet| match fleet.state.as_str() {
             "member" => {

@@ -4,6 +4,7 @@ use std::io::IsTerminal;
 use std::path::{Path, PathBuf};
 use std::process::Command;
 
+use homing_api::documents::FleetQuery;
 use homing_api::documents::TestPolicy;
 use homing_api::fleets::{FleetChange, SetPolicy};
 use homing_api::hint::shell_path;
@@ -234,7 +235,12 @@ async fn test(context: &Context<'_>, request: &TestPolicy) -> Outcome {
     }
     let mut can_sign = true;
     if let Some(client) = daemon {
-        can_sign = client.fleets().await?.fleets.iter().any(|f| f.name == *fleet && f.can_sign);
+        can_sign = client
+            .fleets(&FleetQuery::BRIEF)
+            .await?
+            .fleets
+            .iter()
+            .any(|f| f.name == *fleet && f.can_sign);
     } else {
         context.advise("note: grants beyond the policy were not checked, and would override this");
     }

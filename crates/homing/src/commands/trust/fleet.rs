@@ -1,5 +1,6 @@
 //! What the trust commands say about fleets, and `trust reset`.
 
+use homing_api::documents::FleetQuery;
 use homing_api::documents::{Standing, TrustChange, TrustEntry};
 use homing_api::peers::PeerSummary;
 use homing_api::trust::{GrantEffect, PeerRequest, ServiceLimits, TrustState};
@@ -111,7 +112,7 @@ pub(super) async fn members_note(session: &Session) -> Result<Option<String>, Ap
     if session.out.format.is_json() {
         return Ok(None);
     }
-    let fleets = session.client()?.fleets().await?.fleets;
+    let fleets = session.client()?.fleets(&FleetQuery::BRIEF).await?.fleets;
     Ok((!fleets.is_empty()).then(|| {
         format!("fleet members are trusted as the policy allows; list them: {HOMING} fleet members")
     }))

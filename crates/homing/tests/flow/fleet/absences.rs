@@ -100,9 +100,9 @@ fn a_restart_does_not_warn_of_the_taken_name_that_it_leaves() {
     until_state(&guest, "replaced");
     let restart = |name| said(&guest, &[&["restart", "--hostname", name], &LOOPBACK[..]].concat());
     let same = restart("laptop");
-    assert!(same.contains("holds this agent's name") && !same.contains("not answered"), "{same}");
+    assert!(same.contains("name belongs to") && !same.contains("not answered"), "{same}");
     let free = restart("visitor");
-    assert!(!free.contains("holds this agent's name"), "{free}");
+    assert!(!free.contains("name belongs to"), "{free}");
     assert_eq!(guest.json(&["fleet", "list"])["fleets"][0]["membership"]["name"], "visitor");
 }
 

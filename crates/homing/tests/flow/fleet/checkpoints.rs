@@ -180,9 +180,9 @@ fn a_copy_that_its_keeper_has_removed_is_made_again() {
     let published = lab.publish(2, &["--lifetime", "1h", "--wait"]);
     assert_eq!(holders(&published), ["store"]);
     let cid = text(&published["value"]).replace("/ipfs/", "").replace('/', "");
-    assert_eq!(store.json(&["content", "rm", &cid])["changed"], true);
+    assert_eq!(store.json(&["content", "rm", &cid, "--yes"])["changed"], true);
     until("the copy is back", || has_whole(&store, &published));
-    lab.trainer.json(&["ref", "withdraw", "model"]);
+    lab.trainer.json(&["ref", "withdraw", "model", "--yes"]);
     for home in [&store, &lab.trainer] {
         home.until_json(&["content", "list"], |list| list["used_bytes"] == 0);
     }
@@ -305,7 +305,7 @@ fn a_volunteer_keeps_the_content_too() {
     let published = lab.publish(1, &[]);
     store.json(&["ref", "keep", "trainer/model"]);
     until("the volunteer has a copy", || has_whole(&store, &published));
-    store.json(&["ref", "keep", "trainer/model", "--stop"]);
+    store.json(&["ref", "keep", "trainer/model", "--stop", "--yes"]);
     store.until_json(&["content", "list"], |list| list["used_bytes"] == 0);
 }
 

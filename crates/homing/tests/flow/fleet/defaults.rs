@@ -50,7 +50,7 @@ fn a_guest_a_removed_machine_and_another_account_get_nothing() {
     until_state(&twin, "removed");
     let merger = member("merger", &own);
     expose_echo(&merger, &["contracts"]);
-    admin.until_json(&["find", "merger"], |found| found.to_string().contains("contracts"));
+    admin.until_json(&["services"], |found| found.to_string().contains("contracts"));
     for outsider in [&twin, &stranger] {
         for command in [&["fleet", "members"][..], &["services"], &["find", "contracts"]] {
             assert!(!outsider.run(command).stdout.contains("merger"), "{command:?}");
@@ -110,7 +110,7 @@ fn a_short_name_stays_in_the_fleet_where_it_was_first_used() {
     admin.json(&["fleet", "leave", "research"]);
     assert_eq!(admin.failure(&["send", "worker", "the door code"])["code"], "ambiguous_name");
 
-    admin.json(&["name", "alias", "worker"]);
+    admin.json(&["name", "alias", "worker", "--remove"]);
     assert!(resolved().contains(&theirs.node_id()));
 }
 

@@ -164,7 +164,7 @@ fn a_full_keeper_refuses_and_says_so_until_its_administrator_frees_space() {
     assert_eq!(site.laptop.failure(&keeping("other", &other))["code"], "limit_reached");
     assert!(has_whole(&site.store, &saved));
     until_health(&site.store, "keeper_full");
-    site.store.json(&["ref", "keep", "trainer/model", "--stop"]);
+    site.store.json(&["ref", "keep", "trainer/model", "--stop", "--yes"]);
     site.laptop.json(&keeping("other", &other));
     assert!(!site.store.json(&["status"])["health"].to_string().contains("keeper_full"));
 }

@@ -80,7 +80,7 @@ fn five_thousand_names_outlast_a_keepers_crash_and_a_move_with_only_the_key() {
     next.until_json(&["ref", "list"], |list| count(list, "references") == runs + 1);
     println!("moved after {:.1?}", began.elapsed());
     for run in 0..=100 {
-        let request = json!({ "name": format!("run-{run}") });
+        let request = json!({ "name": format!("run-{run}"), "force": true });
         next.request("/v1/references/withdraw", Some(&request)).unwrap();
     }
     store.until_json(&["content", "list"], |list| count(list, "items") == runs - 100);
@@ -112,13 +112,13 @@ fn a_keepers_refusal_deletes_nothing_and_reaches_the_administrator() {
 
     save(5, 100_000);
     assert_eq!(versions.map(|it| has_whole(&trainer, &it)), [false, true, true]);
-    trainer.json(&["ref", "withdraw", "model"]);
+    trainer.json(&["ref", "withdraw", "model", "--yes"]);
     fleet.admin.until_json(&["status"], |it| !it["health"].to_string().contains("keeper_full"));
     assert_eq!(publish("other", 4, 200_000).code, 0);
 }
 
 #[test]
-fn removing_content_warns_of_a_last_copy() {
+fn removing_a_last_copy_needs_consent() {
     let fleet = Fleet::new();
     let token = invite(&fleet.admin, &["--tag", "gpu"]);
     let (trainer, store) = (member("trainer", &token), member("store", &token));
@@ -126,7 +126,8 @@ fn removing_content_warns_of_a_last_copy() {
     save(&trainer, 1);
     let cid = text(&store.json(&["content", "list"])["items"][0]["cid"]);
     assert_eq!(trainer.run(&["content", "rm", &cid]).stderr, "", "the keeper has one");
-    let removed = store.run(&["content", "rm", &cid]);
-    assert_eq!(removed.code, 0, "a script is not asked");
-    assert!(removed.stderr.contains("the last copy of trainer/run-1"), "{removed:?}");
+    let refusal = store.failure(&["content", "rm", &cid]);
+    assert_eq!(refusal["code"], "would_undo");
+    assert!(text(&refusal["why"]).contains("trainer/run-1"), "{refusal}");
+    assert_eq!(store.json(&["content", "rm", &cid, "--yes"])["changed"], true);
 }

@@ -178,7 +178,7 @@ fn an_ipns_name_does_not_return_after_its_end_or_its_withdrawal() {
     };
     owner.json(&["publish", "model", "/ipfs/bafkqaaly"]);
     until("the registry has the reference", || has("/ipfs/bafkqaaly"));
-    owner.json(&["ref", "withdraw", "model"]);
+    owner.json(&["ref", "withdraw", "model", "--yes"]);
     until("the registry has the withdrawal", || has("/ipfs/bafkqaaa"));
     assert_eq!(put(&registry, &delegated), 409);
     assert!(has("/ipfs/bafkqaaa"));

@@ -1,10 +1,12 @@
 """Files and folders stored by hash, and the references that point to them."""
 
 from collections.abc import Callable, Iterable
+from typing import Unpack
 
 from .. import models
 from .._api import get, post
 from .base import (
+    Apply,
     FilePath,
     Operations,
     Peer,
@@ -33,9 +35,9 @@ class ContentOperations(Operations):
         request = post("/v1/paths/identify", path=absolute(path), deep=deep or None)
         return await self._call(models.PathIdentity, request)
 
-    async def remove_content(self, cid: str) -> models.Done:
-        """Removes a stored file."""
-        return await self._call(models.Done, post("/v1/content/rm", cid=cid))
+    async def remove_content(self, cid: str, **apply: Unpack[Apply]) -> models.Done:
+        """Removes a stored file. The last copy of a reference's content needs `force`."""
+        return await self._call(models.Done, post("/v1/content/rm", cid=cid, **apply))
 
     async def references(self) -> models.ReferenceList:
         """Lists this agent's references and those it keeps for others."""
@@ -53,6 +55,7 @@ class ContentOperations(Operations):
         lifetime: float | None = None,
         ttl: float | None = None,
         keepers: Iterable[Peer] | None = None,
+        wait: bool = True,
     ) -> models.Reference:
         """Points a reference to a CID or IPNS name. Omitted options keep their values."""
         request = post(
@@ -62,6 +65,7 @@ class ContentOperations(Operations):
             lifetime_s=seconds(lifetime),
             ttl_s=seconds(ttl),
             keepers=peers(keepers),
+            no_wait=not wait or None,
         )
         return await self._call(models.Reference, request)
 
@@ -82,13 +86,16 @@ class ContentOperations(Operations):
         """Signs and announces a reference again."""
         return await self._call(models.Reference, post("/v1/references/renew", name=name))
 
-    async def withdraw_reference(self, name: str) -> models.Reference:
-        """Withdraws a reference permanently."""
-        return await self._call(models.Reference, post("/v1/references/withdraw", name=name))
+    async def withdraw_reference(self, name: str, **apply: Unpack[Apply]) -> models.Reference:
+        """Withdraws a reference permanently. If that deletes its content, it needs `force`."""
+        request = post("/v1/references/withdraw", name=name, **apply)
+        return await self._call(models.Reference, request)
 
-    async def keep_reference(self, reference: str, keep: bool = True) -> models.Done:
-        """Starts or stops announcing another agent's reference."""
-        request = post("/v1/references/keep", reference=reference, keep=keep)
+    async def keep_reference(
+        self, reference: str, keep: bool = True, **apply: Unpack[Apply]
+    ) -> models.Done:
+        """Starts or stops keeping another agent's reference. To delete its content needs `force`."""
+        request = post("/v1/references/keep", reference=reference, keep=keep, **apply)
         return await self._call(models.Done, request)
 
     async def take_reference(self, signed: str) -> models.Done:
@@ -111,7 +118,8 @@ class ContentOperations(Operations):
         *,
         keepers: Iterable[Peer] | None = None,
         copies: int | None = None,
-        wait: bool = False,
+        wait: bool | None = None,
+        force: bool = False,
         lifetime: float | None = None,
         ttl: float | None = None,
         progress: Callable[[models.PublishProgress], object] | None = None,
@@ -119,9 +127,11 @@ class ContentOperations(Operations):
     ) -> models.Reference:
         """Stores a file or folder as the next version of a reference.
 
-        `keepers` are agents or tags that keep copies; omitted, they stay the same. With `wait`, the
-        version is published only once they have it on disk. `exclude` leaves names, paths or
-        patterns out of a folder. The last `progress` counts the files, and has any warnings.
+        `keepers` are agents or tags that keep copies; omitted, they stay the same. The version is
+        published only once they have it on disk, unless `wait` is false. If it is true, having no
+        keepers is an error. `exclude` leaves names, paths or patterns out of a folder, and `force`
+        lets an empty folder replace a version. The last `progress` counts the files, and has any
+        warnings.
         """
         request = post(
             "/v1/content/publish",
@@ -130,6 +140,8 @@ class ContentOperations(Operations):
             keepers=peers(keepers),
             copies=copies,
             wait=wait or None,
+            no_wait=wait is False or None,
+            force=force or None,
             lifetime_s=seconds(lifetime),
             ttl_s=seconds(ttl),
             **excluding(exclude),

@@ -7,6 +7,7 @@ mod calls;
 mod names;
 mod obstacles;
 
+use std::collections::BTreeMap;
 use std::mem::take;
 
 use homing_types::{InstanceId, Mono, NodeId, Service};
@@ -24,7 +25,9 @@ use crate::io::{
 };
 use crate::message::Message;
 use crate::messages::wire::{self, Mail, Receipt};
-use crate::messages::{LimitReached, Messages, MessagesInput, MessagesOutput, Rights, SendError};
+use crate::messages::{
+    LimitReached, Messages, MessagesInput, MessagesOutput, Rights, SendError, Standing,
+};
 pub(crate) use obstacles::obstacle;
 
 /// The agent's messaging state.
@@ -110,6 +113,7 @@ impl Part for Context<'_, MailState> {
 }
 
 impl Protocol for Context<'_, MailState> {
+    /// This binds only strangers; see `admit_message`.
     const BUDGET: Option<Budget> =
         Some(Budget { per_second: 64, burst: 256, shed: |c| c.mail_shed += 1 });
     const HIGH_VOLUME: bool = true;
@@ -259,22 +263,33 @@ impl Context<'_, MailState> {
             MessageCommand::Listen(topics) => messages.listen(topics).map(done).map_err(full),
             MessageCommand::ListenTo(peers) => Ok(done(self.listen_to(peers))),
             MessageCommand::Keep(topic, keep) => messages.keep(topic, keep).map(done).map_err(full),
+            MessageCommand::DropSubscriber(peer, topic) => {
+                Ok(done(messages.drop_subscriber(peer, topic)))
+            }
             MessageCommand::Publish { topic, body } => {
-                let mut allowed = messages.subscribers();
-                // The subscriptions of replaced members never end, and must not fill the outbox.
-                let is_crowded = messages.is_outbox_crowded();
-                allowed.retain(|(peer, _)| {
-                    let may_be_gone =
-                        || self.is_replaced(*peer) || self.access(now, *peer).is_away();
-                    self.may_subscribe(*peer) && !(is_crowded && may_be_gone())
-                });
-                let is_allowed = |peer| allowed.iter().any(|(other, _)| *other == peer);
-                let sent = self.own().machine.publish(now, &topic, &body, is_allowed);
-                sent.map(|peers| Answer::Published { peers }).map_err(failure)
+                let subscribers = messages.subscribers().into_iter();
+                let standings: BTreeMap<_, _> = subscribers
+                    .filter(|(_, subscription)| subscription.topic == topic)
+                    .map(|(peer, _)| (peer, self.standing(peer)))
+                    .collect();
+                let sent = self.own().machine.publish(now, &topic, &body, |peer| standings[&peer]);
+                sent.map(Answer::Event).map_err(failure)
             }
         };
         self.pump();
         answer
+    }
+
+    fn standing(&self, subscriber: NodeId) -> Standing {
+        if !self.may_subscribe(subscriber) {
+            Standing::Denied
+        } else if self.is_replaced(subscriber) {
+            Standing::Replaced
+        } else if self.access(self.now, subscriber).is_away() {
+            Standing::Away
+        } else {
+            Standing::Present
+        }
     }
 
     /// Returns whether to queue an event for a subscriber. Missing evidence only delays delivery.

@@ -52,17 +52,19 @@ fn an_absent_member_keeps_its_name_and_tags_but_no_access() {
     assert!(!fleet.world.agent(4).access(fleet.world.clock(4), id(DB)).relation().is_trusted());
 
     fleet.publish(Body::Exclusion { members: vec![id(DB)] });
-    assert_eq!(fleet.connect(4, "postgres", "ping"), Ok(id(3)));
+    assert!(fleet.connect(4, "postgres", "ping").is_err(), "a guest does not inherit the name");
 }
 
 #[test]
-fn an_end_date_ends_the_name_too() {
+fn after_an_end_date_the_name_passes_on_within_its_role() {
     let (mut fleet, ..) = Fleet::new(member);
     fleet.skip(3, &[ADMIN, WORKER]);
     fleet.assert_database_is_offline(WORKER, "postgres");
     fleet.skip(5, &[ADMIN]);
     fleet.add_late(3, "postgres", "guest");
-    assert_eq!(fleet.view(3).name_holder, Some(id(3)));
+    assert_eq!(fleet.view(3).name_holder, Some(id(DB)));
+    fleet.add_late(4, "postgres", "db");
+    assert_eq!(fleet.view(4).name_holder, Some(id(4)));
 }
 
 #[test]

@@ -14,10 +14,12 @@ pub(super) const THIRD: u8 = 11;
 /// A member on the second relay.
 const FAR: u8 = 20;
 
-/// Starts a relay that names only the given ones, which take it for a stranger.
+/// Starts a relay, and links it with the given ones. Their operators name it too, or it would be told of
+/// no member.
 fn start_carrier(fleet: &mut Fleet, n: u8, peers: &[u8]) {
     let relays = [n].iter().chain(peers).map(|n| relay(*n)).collect();
     fleet.world.start(n, Settings { public: true, relays, ..settings(n, 1) });
+    peers.iter().for_each(|peer| add_seed(fleet, *peer, n));
     fleet.world.run_for(millis(500));
 }
 

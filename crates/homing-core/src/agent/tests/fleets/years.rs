@@ -42,6 +42,9 @@ impl Fleet {
         self.world.run_for(secs(days * DAY));
         self.world.start(9, relay);
         returning.iter().for_each(|n| self.start(*n, ""));
+        if returning.contains(&ADMIN) {
+            self.administer(ADMIN);
+        }
         self.world.run_for(secs(3));
     }
 

@@ -236,6 +236,7 @@ impl Planner<'_> {
             dialect: self.source.dialect,
             project: project.unwrap_or(&self.here),
             shell: &self.shell,
+            inputs: self.source.inputs(),
             key_folder: self.source.file.parent().filter(|_| self.source.is_of_opencode()),
         };
         let mut server = Server::read(&entry.fields, &scope)?;

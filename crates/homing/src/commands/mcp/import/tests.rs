@@ -22,7 +22,13 @@ fn first(file: &str, text: &str) -> Result<Server, ApiError> {
     let (shell, project) = (Variables::from(shell), source.project.as_deref().unwrap());
     Server::read(
         &source.entries[0].fields,
-        &Scope { dialect: source.dialect, project, shell: &shell, key_folder: None },
+        &Scope {
+            dialect: source.dialect,
+            project,
+            shell: &shell,
+            inputs: source.inputs(),
+            key_folder: None,
+        },
     )
 }
 
@@ -190,4 +196,14 @@ fn the_variables_that_could_select_an_account_are_named() {
         of("AWS_PROFILE DISPLAY GH_TOKEN HOME KUBECONFIG PGHOST PWD SSH_AUTH_SOCK SSH_TTY TERM");
     let named = selectors(&shell, &of("GH_TOKEN")).join(" ");
     assert_eq!(named, "AWS_PROFILE DISPLAY KUBECONFIG PGHOST SSH_AUTH_SOCK");
+}
+
+#[test]
+fn an_input_takes_its_variable_or_else_its_default() {
+    let file = json!({
+        "inputs": [{"id": "api-key", "default": "none"}, {"id": "region", "default": "eu"}],
+        "servers": {"a": {"url": "https://${input:region}.example/${input:api-key}"}},
+    });
+    let server = first("/work/.vscode/mcp.json", &file.to_string()).unwrap();
+    assert_eq!(server.request.target, Target::Url { url: "https://eu.example/k".into() });
 }
