@@ -8,7 +8,7 @@ use std::collections::VecDeque;
 use std::time::Duration;
 
 use homing_types::cbor;
-use homing_types::{InstanceId, Mono, NodeId, Now, Wall};
+use homing_types::{InstanceId, Mono, NodeId, Now, Topic, Wall};
 
 use super::limits::*;
 use super::*;
