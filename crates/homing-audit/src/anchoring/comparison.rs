@@ -132,6 +132,7 @@ fn updates(log: &ProvenVersions) -> &[(u64, ReferenceUpdate)] {
 pub fn compare(logs: &[ProvenVersions], chain: Option<&ChainView>) -> Comparison {
     let mut comparison = Comparison::default();
     comparison.follow_links(logs);
+
     let Some(ChainView { records, times, .. }) = chain else { return comparison };
     let has_events = records.iter().any(|record| record.update.is_some());
     let origins: Vec<_> = logs.iter().map(|log| origin_hash(&log.origin)).collect();
@@ -142,14 +143,19 @@ pub fn compare(logs: &[ProvenVersions], chain: Option<&ChainView>) -> Comparison
         let is_in_next = |record: &ChainRecord| {
             let same = |a: Update, b: &Update| (a.previous, a.current) == (b.previous, b.current);
             agrees(log, record).is_none()
-                && record.update.is_some_and(|update| next.iter().any(|it| same(update, it)))
+                && record.update.is_some_and(|update| next.iter().any(|later| same(update, later)))
         };
         let own = records.iter().filter(|record| record.origin == *origin && !is_in_next(record));
         comparison.compare_log(log, own, at + 1 == logs.len(), has_events);
     }
     comparison.compare_list(logs, records);
+
+    // The agent chooses the date of a version, but not the time of the block that anchors it.
     let is_postdated = |(log, index, update): &(&ProvenVersions, u64, &ReferenceUpdate)| {
-        let time = comparison.anchors.get(&(log.begun, *index)).and_then(|it| times.get(&it.block));
+        let time = comparison
+            .anchors
+            .get(&(log.begun, *index))
+            .and_then(|anchor| times.get(&anchor.block));
         time.is_some_and(|time| update.timestamp > time.after(CLOCK_SKEW_MAX))
     };
     if let Some((_, _, update)) = versions(logs).into_iter().find(is_postdated) {
@@ -159,10 +165,12 @@ pub fn compare(logs: &[ProvenVersions], chain: Option<&ChainView>) -> Comparison
         );
         comparison.warnings.push(text);
     }
+
     let open = comparison.anchors.values().filter(|record| !record.is_final).count();
     if open > 0 {
         comparison.warnings.push(format!("not final yet: {}", words::count(open, "version")));
     }
+
     comparison
 }
 
@@ -212,6 +220,7 @@ impl Comparison {
                     first..first.saturating_add(1)
                 }
             };
+
             match agrees(log, record) {
                 Some(true) => updates[covered].iter().for_each(|(index, _)| {
                     self.anchors.entry((log.begun, *index)).or_insert(*record);
@@ -220,6 +229,7 @@ impl Comparison {
                 None => {}
             }
         }
+
         if let Some(block) = conflict {
             self.gaps.push(format!(
                 "block {block} disagrees with log {begun}: a version was left out, moved or changed"
@@ -232,6 +242,7 @@ impl Comparison {
                  date or cut off"
             ));
         }
+
         if size_anchored > log.size {
             let text = format!(
                 "the chain covers {size_anchored} entries of log {begun}, but the file only {}",
@@ -244,6 +255,7 @@ impl Comparison {
                 (false, false) => self.gaps.push(text),
             }
         }
+
         let is_absent = |index: &u64| !self.anchors.contains_key(&(log.begun, *index));
         let absent: Vec<_> = updates.iter().filter(|(index, _)| is_absent(index)).collect();
         if let Some((_, first)) = absent.first() {

@@ -189,6 +189,9 @@ impl Lineage {
                 return Ok(total);
             }
         }
+
+        // A log has its turn only when the one before it is recorded or given up, so that the
+        // chain has the versions in order.
         let (mut at, mut failure) = (0, None);
         while let Some(log) = self.earlier.get_mut(at) {
             // An earlier log has ended, so there is nothing to collect during an interval.
@@ -197,6 +200,7 @@ impl Lineage {
                 0 => Ok(Round { again: IDLE_INTERVAL, ..Round::default() }),
                 _ => log.round(self.key.as_ref(), now).await,
             };
+
             let is_recorded = log.unrecorded(true)? + log.unrecorded(false)? == 0;
             let (is_final, stats) = (log.anchoring.unconfirmed()? == 0, log.anchoring.waiting()?);
             let mut loss = None;
@@ -209,6 +213,8 @@ impl Lineage {
                 Err(error) if is_recorded => failure = Some(error),
                 Err(error) => return Err(error),
             }
+
+            // Settling a log takes it off the list, so `at` then points to the next one.
             if is_final || loss.is_some() {
                 self.settle(at, loss, stats);
             } else if is_recorded {
@@ -217,6 +223,7 @@ impl Lineage {
                 return Ok(total);
             }
         }
+
         add_round(&mut total, self.own.round(self.key.as_ref(), now).await?);
         failure.map_or(Ok(total), Err)
     }
@@ -249,6 +256,7 @@ impl Lineage {
             if goal == Goal::Sent && unsent == 0 {
                 return Ok(Progress { is_done: true, held: None });
             }
+
             match goal {
                 Goal::Sent => self.own.anchoring.journal.end_interval(false)?,
                 _ => self.own.anchoring.end_intervals()?,
@@ -262,6 +270,7 @@ impl Lineage {
                 }
                 round => round?,
             };
+
             let is_final = self.queued()? + self.waiting()?.entries == 0 && !self.is_held;
             let has_advanced = round.confirmed > 0
                 || self.unrecorded(true)? + self.unrecorded(false)? < unrecorded;
@@ -274,6 +283,8 @@ impl Lineage {
             if is_done || left.is_zero() {
                 return Ok(Progress { is_done, held: round.held.filter(|_| !is_final) });
             }
+
+            // Finality can take many minutes, so that wait polls less and less often.
             if round.sent > 0 || (continues && !round.has_more) {
                 last_sent = clock::instant();
             }

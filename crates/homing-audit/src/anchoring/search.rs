@@ -35,10 +35,16 @@ pub async fn search(
         Some(block) => block,
         None => search.block_before(first.unwrap_or(0), latest.unwrap_or(0)).await?,
     };
+
     let mut origins: Vec<_> = logs.iter().map(|log| origin_hash(&log.origin)).collect();
-    origins.extend(logs.first().and_then(|log| LogListing::of(&log.origin)).map(|it| it.list));
+    origins.extend(
+        logs.first().and_then(|log| LogListing::of(&log.origin)).map(|listing| listing.list),
+    );
     let mut report = |block: u64| on_progress(block - from, newest - from);
     let mut records = search.of_origins(&origins, from, &mut report).await?;
+
+    // A node that lags omits events without an error. So the newest blocks are read again until the
+    // events include the latest anchor that the contract knows.
     let mut rereads = 0;
     let accounts = loop {
         let accounts = accounts(logs, &records);
@@ -46,23 +52,28 @@ pub async fn search(
         // The last two origins are those of the last log and of the list.
         for (account, origin) in accounts
             .iter()
-            .flat_map(|it| origins.iter().rev().take(2).map(move |origin| (it, origin)))
+            .flat_map(|account| origins.iter().rev().take(2).map(move |origin| (account, origin)))
         {
             is_whole &= search.has_latest(&records, *account, *origin).await?;
         }
+
         if is_whole {
             break accounts;
         }
         if rereads == REREADS_MAX {
             return Err(search.lacks_events());
         }
+
         rereads += 1;
         tokio::time::sleep(POLL).await;
         let tail = newest.saturating_sub(LAG_BLOCKS_MAX).max(from);
         records.retain(|record| record.block < tail);
         records.extend(search.of_origins(&origins, tail, drop).await?);
     };
+
+    // Anyone can write events for any origin, so only those of the agent's accounts count.
     records.retain(|record| accounts.contains(&record.account));
+
     // A later log is a gap whatever it holds. An earlier one may have been lost with its host.
     let mut lost = unknown_logs(logs, &records);
     lost.retain(|log| !log.is_later);
@@ -71,12 +82,15 @@ pub async fn search(
         let theirs = search.of_origins(&origins, first.block, &mut report).await?;
         records.extend(theirs.into_iter().filter(|record| accounts.contains(&record.account)));
     }
+
+    // The time of each block costs a request, so only those that anchor a version are asked for.
     let mut view =
         ChainView { records, newest, newest_time: Wall(newest_ms), ..ChainView::default() };
     let blocks: BTreeSet<_> =
-        compare(logs, Some(&view)).anchors.values().map(|it| it.block).collect();
+        compare(logs, Some(&view)).anchors.values().map(|anchor| anchor.block).collect();
     for block in blocks {
         view.times.extend(search.time_of(block).await?.map(|time| (block, Wall(time))));
     }
+
     Ok(view)
 }

@@ -59,10 +59,15 @@ pub fn spawn(
     Dialer { agent, health, .. }: &Dialer,
 ) -> AnchorWatch {
     witnesses::spawn(audit, &config.audit.external_witnesses);
+
     let (clock, stopped) = (agent.clock, agent.ended());
     let (stats, receiver) = watch::channel(None);
     let watch = AnchorWatch(receiver);
-    let Some(config) = config.anchor.clone().filter(|_| config.audit.enabled) else { return watch };
+    if !config.audit.enabled {
+        return watch;
+    }
+    let Some(config) = config.anchor.clone() else { return watch };
+
     if anchors_updates(&config) {
         let audit = Arc::downgrade(audit);
         agent.before_stop(async move {
@@ -71,6 +76,7 @@ pub fn spawn(
             }
         });
     }
+
     let worker = Worker {
         config,
         home: home.clone(),
@@ -84,6 +90,7 @@ pub fn spawn(
         obstacle: None,
         unrecorded: (0, clock.mono()),
     };
+
     let thread_health = health.clone();
     let run = move || match tokio::runtime::Builder::new_current_thread().enable_all().build() {
         Ok(runtime) => runtime.block_on(worker.run(stopped)),
@@ -92,6 +99,7 @@ pub fn spawn(
     if let Err(error) = std::thread::Builder::new().name("audit-anchor".into()).spawn(run) {
         health.raise("anchor_off", error.to_string());
     }
+
     watch
 }
 
@@ -119,20 +127,23 @@ impl Worker {
             opened = self.until_open() => opened,
             () = &mut stopped => return,
         };
+
         tokio::select! {
             () = self.follow(&mut lineage) => {}
             () = stopped => {}
         }
+
         // Every run logs entries, so flushing checkpoints would make a restart loop spend gas.
         let last_updates = async {
             // The journal may be lost with this host, so these wait for no other log.
             lineage.hold_until(Wall(0))?;
             lineage.rescan();
             match lineage.anchors_updates() {
-                true => lineage.flush(Goal::Sent, FLUSH_MAX).await.map(|it| it.is_done),
+                true => lineage.flush(Goal::Sent, FLUSH_MAX).await.map(|progress| progress.is_done),
                 false => Ok(true),
             }
         };
+
         let why = match timeout(FLUSH_MAX, last_updates).await {
             Ok(Ok(true)) => return,
             Ok(Err(error)) => with_causes(&error),
@@ -185,6 +196,7 @@ impl Worker {
         let (now, recall) = (self.clock.now(), self.recall.borrow().clone());
         lineage.hold_until(if recall == Recall::Complete { Wall(0) } else { self.hold_until })?;
         lineage.feed(now.wall)?;
+
         // A first update must not wait for the interval of a checkpoint that is queued before it.
         if self.unrecorded.0 == 0 && lineage.unrecorded(false)? > 0 {
             self.schedule = Schedule::new(now.mono);
@@ -197,6 +209,7 @@ impl Worker {
             };
             self.schedule.on_round(self.clock.mono(), &round, lineage.queued()?);
         }
+
         self.stats.send_replace(Some(lineage.waiting()?));
         if lineage.anchors_updates() {
             self.report_backlog(now, lineage.unrecorded(false)?);

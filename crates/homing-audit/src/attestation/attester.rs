@@ -141,6 +141,8 @@ impl Attester {
                     .map(|(bytes, _)| bytes.clone())
                     .ok_or_else(|| "this evidence was replaced or withdrawn".into())
             }
+
+            // Only the requests below use the devices, so those above are answered regardless.
             _ if !self.responds => Err("attest.respond is off".into()),
             Request::Challenge { nonce, kinds } => {
                 let kinds = kinds.iter().filter_map(|kind| kind.parse().ok()).collect();
@@ -246,6 +248,7 @@ impl Attester {
         let bytes = statement.sign(&self.instance_key);
         let (digest, (appraisal, bundle)) =
             (Hash::digest(&bytes), self.verifier.appraise(&statement, &bytes).await?);
+
         let own = OwnEvidence {
             kinds: statement.parts.iter().map(|part| part.kind).collect(),
             digest: HEXLOWER.encode(&digest.0),
@@ -254,6 +257,7 @@ impl Attester {
             witnesses: witnesses(&statement.subject.freshness).map_or(0, |all| all.len()),
             claims: appraisal.claims,
         };
+
         // The entry also makes the witnesses cosign a checkpoint for the next renewal.
         let kinds: Vec<_> = own.kinds.iter().map(|kind| kind.as_str()).collect();
         let entry = EvidenceVerdict::attestation(
@@ -263,6 +267,7 @@ impl Attester {
             &kinds.join(", "),
         );
         self.verifier.send_command(AttestationCommand::Log(entry)).await?;
+
         self.announce(Some((bytes, own))).await?;
         self.health.clear("attestation_failed");
         Ok(bundle)

@@ -107,14 +107,18 @@ impl Bundle {
         let statement = Statement::parse(&bytes).map_err(|e| e.to_string())?;
         let witnesses = witnesses(&statement.subject.freshness)?;
         check_age(now, &statement, &witnesses, requirement)?;
+
+        // The attester chose the bundle's collateral, so it must not displace the verifier's.
         if let Some(json) = &self.collateral {
             collateral.merge_untrusted(
                 now,
                 Collateral::parse(json.to_string().as_bytes()).map_err(|e| e.to_string())?,
             );
         }
+
         let appraisal = statement.appraise(now, &Roots::vendors(), &collateral);
         appraisal.check(requirement)?;
+
         let record = &statement.subject.record;
         Ok(VerifiedBundle {
             schema: "homing.attestation_verified/v1",

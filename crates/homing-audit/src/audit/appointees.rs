@@ -62,23 +62,29 @@ impl Appointees {
             Ok(Answer::Connected { peer, .. }) => Some(*peer),
             _ => self.agent.holder(&text).await,
         };
+
+        // Whoever answers to the name today may not be the agent that it was meant for.
         let saved = self.saved(name).await;
-        if saved.as_ref().is_some_and(|it| it.fleets.len() == 1 && it.holder != found) {
+        if saved.as_ref().is_some_and(|saved| saved.fleets.len() == 1 && saved.holder != found) {
             // The lookup of a bare name ends with the first fleet that has it.
             self.agent.ask_fleets(name).await?;
         }
         let meaning = self.agent.follow_name(name, saved.as_ref()).await?;
-        if let Some(meant) =
-            meaning.as_ref().and_then(|it| it.holder).filter(|it| found != Some(*it))
+        if let Some(meant) = meaning
+            .as_ref()
+            .and_then(|meaning| meaning.holder)
+            .filter(|holder| found != Some(*holder))
         {
             answer = self.agent.command(&text, connect(PeerRef::NodeId(meant))).await;
         }
+
         // A member that is off has to be remembered too.
         let is_name = matches!(name, PeerRef::Name(_)) && answer.is_ok();
         let meaning = meaning.or(found.filter(|_| is_name).map(Meaning::of_peer));
-        if let Some(meaning) = meaning.filter(|it| Some(it) != saved.as_ref()) {
+        if let Some(meaning) = meaning.filter(|meaning| Some(meaning) != saved.as_ref()) {
             self.save(text, meaning).await;
         }
+
         expect_answer!(Answer::Connected { peer, link, .. } = answer?);
         Ok(link.map(|_| peer))
     }

@@ -163,6 +163,7 @@ impl AuditLog {
         if self.backlog.state().before_open.is_none() {
             return Ok(());
         }
+
         let head = self.head.clone();
         let on_commit =
             Box::new(move |note: &SignedNote| drop(head.send_replace(Some(note.clone()))));
@@ -181,15 +182,19 @@ impl AuditLog {
             }
         };
         info!(origin = log.keys().key().name, "audit log opened");
+
+        // A commit may already have published a newer head, which must stay.
         self.head.send_modify(|head| {
             head.get_or_insert_with(|| log.opened_at().clone());
         });
+
         // Holding the lock keeps newer facts from overtaking these.
         let mut state = self.backlog.state();
         for (time, fact) in state.before_open.take().unwrap_or_default() {
             drop(self.submit(log, time, fact));
         }
         drop(state);
+
         self.link_to_earlier_log();
         self.write_link();
         Ok(())

@@ -85,8 +85,11 @@ impl Witness {
         if self.size == size && (size == 0 || self.line.is_some()) {
             return Ok(());
         }
+
+        // The old cosignature is for another checkpoint, so it goes even if this attempt fails.
         self.line = None;
         let delegation = tokio::fs::read(dir.join("delegation")).await?;
+
         // The first attempt may only reveal the size that the witness holds.
         for _ in 0..2 {
             let (log, old) = (dir.to_owned(), self.size);
@@ -113,6 +116,7 @@ impl Witness {
                 }
             }
         }
+
         bail!("it keeps reporting a different size; is a copy of this home running?")
     }
 }

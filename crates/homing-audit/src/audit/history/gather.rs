@@ -98,15 +98,18 @@ impl History {
     ) -> Result<AuditHistory, ApiError> {
         let (me, owner) = (self.agent.node_id, self.owner_named(agent).await?);
         let unfetched = if owner == me { vec![] } else { self.fetch_logs_of(owner, proofs).await };
+
         let collection = Arc::new(Mutex::new(Collection::new(owner)));
         let keepers = &if owner == me { self.keepers() } else { Vec::new() };
         let asking = join_all(keepers.iter().map(|keeper| self.ask_keeper(keeper, &collection)));
         let (answers, witnessed) = tokio::join!(asking, self.add_witnessed(owner, &collection));
         witnessed?;
+
         let (shared, home, copies) = (collection.clone(), self.home.clone(), self.copies.clone());
         let mut problems =
             blocking(move || add_files(&mut shared.lock(), &home, me, &copies.lock())).await??;
         problems.extend(unfetched);
+
         // Only now are all the checkpoints known with which a copy must agree.
         let mut proving = Vec::new();
         for (keeper, answer) in keepers.iter().zip(answers) {
@@ -120,6 +123,7 @@ impl History {
         }
         // A proof that is still missing shows as a gap.
         let _ = timeout(ROUND_TIMEOUT, join_all(proving)).await;
+
         let collection = std::mem::replace(&mut *collection.lock(), Collection::new(owner));
         finish(collection, self.agent.now().wall, &self.key, problems)
     }

@@ -64,9 +64,12 @@ impl History {
                 Err(refusal) => Reply::Refused(refusal),
             },
             Request::Store(upload) => {
+                // Unless it is set to keep logs, a node keeps only those of the fleets that it
+                // looks after.
                 let mut fleets = self.fleets.clone();
                 if !self.config.keep {
-                    let wards = self.agent.query(|it| it.fleet_state().wards().collect::<Vec<_>>());
+                    let wards =
+                        self.agent.query(|agent| agent.fleet_state().wards().collect::<Vec<_>>());
                     let mut wards = wards.await?;
                     wards.retain(|id| fleets.is_empty() || fleets.contains(id));
                     if wards.is_empty() || !self.config.keeps_for_wards {
@@ -74,11 +77,13 @@ impl History {
                     }
                     fleets = wards;
                 }
+
                 let admits =
                     self.agent.query(move |agent| agent.may_keep_logs_of(now, owner, &fleets));
                 if !admits.await? {
                     return Ok(Reply::Refused(Refusal::NotAdmitted));
                 }
+
                 let joined = self.agent.query(move |agent| full_names(agent, now, owner)).await?;
                 let keep_for = self.config.keep_for;
                 let store = move || {

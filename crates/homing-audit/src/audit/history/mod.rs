@@ -113,8 +113,10 @@ impl History {
             config: settings.audit.clone(),
             fleets: settings.relay.fleets.clone(),
         });
+
         agent.spawn(history.clone().serve(requests));
         member_witnesses::spawn(audit, agent, &history.appointees, &history.config.witnesses);
+
         if !history.config.keepers.is_empty() || history.config.follows_fleet {
             agent.spawn(history.clone().upload(audit.head()));
             let (calls, history) = (calls.clone(), history.clone());
@@ -126,6 +128,7 @@ impl History {
                 }
             });
         }
+
         history
     }
 

@@ -199,26 +199,33 @@ impl History {
         for (fleet, proof) in proofs {
             self.until_fleet_is_reached().await;
             let look = move |agent: &Agent| {
-                let is_trusting =
-                    agent.fleet_ledger(fleet).is_some_and(|it| it.trusted_relays().count() > 0);
+                let is_trusting = agent
+                    .fleet_ledger(fleet)
+                    .is_some_and(|ledger| ledger.trusted_relays().count() > 0);
                 (agent.fleet_state().log_keepers(fleet).collect::<Vec<_>>(), is_trusting)
             };
             let (mut peers, is_trusting) = self.agent.query(look).await.unwrap_or_default();
             if peers.is_empty() && is_trusting {
                 problems.push(UNLINKED.to_owned());
             }
+
             for keeper in self.reach_named_keepers().await {
                 match keeper {
-                    Ok(peer) => peers.extend(Some(peer).filter(|it| !peers.contains(it))),
+                    Ok(peer) if peers.contains(&peer) => {}
+                    Ok(peer) => peers.push(peer),
                     Err(why) => problems.push(why),
                 }
             }
+
+            // Each keeper may have a part that the others lack, so all of them are asked.
             let warrant = Warrant { owner, fleet: fleet.0, proof };
             for peer in peers {
-                problems
-                    .extend(self.fetch_from(peer, &warrant).await.err().map(|it| blame(peer, &it)));
+                problems.extend(
+                    self.fetch_from(peer, &warrant).await.err().map(|why| blame(peer, &why)),
+                );
             }
         }
+
         problems
     }
 
@@ -229,13 +236,16 @@ impl History {
         for (log, size) in sizes {
             let copies = self.copies.clone();
             let stored = blocking(move || copies.lock().size(owner, log)).await;
-            let stored = stored.map_err(|it| it.message)?;
+            let stored = stored.map_err(|error| error.message)?;
             // A log that is still being written can gain a conflict instead of entries.
             if stored >= size && Some(log) != latest {
                 continue;
             }
+
             let (page, conflict) = self.read(peer, log, stored, Some(warrant)).await?;
             let upload = self.read_rest(peer, log, stored, Some(warrant), page).await?;
+
+            // A log that cannot be stored does not keep the later ones from being fetched.
             let (now, copies) = (self.agent.now().mono, self.copies.clone());
             let store = move || {
                 let mut copies = copies.lock();
@@ -247,10 +257,11 @@ impl History {
                         &Upload { checkpoint, entries: vec![], ..upload },
                     );
                 }
-                stored.map(drop).map_err(|it| unstored(log, it))
+                stored.map(drop).map_err(|refusal| unstored(log, refusal))
             };
-            result = result.and(blocking(store).await.map_err(|it| it.message)?);
+            result = result.and(blocking(store).await.map_err(|error| error.message)?);
         }
+
         result
     }
 

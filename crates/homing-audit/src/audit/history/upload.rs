@@ -101,6 +101,8 @@ impl History {
         let (mut hurry, mut stored, mut failures) = (self.hurry.subscribe(), None, 0_u32);
         let mut links = self.exchange.links.subscribe();
         loop {
+            // After a failure there is something to send already. Otherwise there is work only when
+            // the log grows, or when the keeper returns without what it had.
             if failures == 0 {
                 tokio::select! {
                     changed = head.changed() => if changed.is_err() { return },
@@ -113,12 +115,15 @@ impl History {
                     }
                 }
             }
+
             let note = head.borrow_and_update().clone();
             let Some(Ok(latest)) = note.map(|note| Checkpoint::parse(&note.text)) else { continue };
             let result = self.sync(keeper, &latest, stored).await;
             stored = result.as_ref().ok().map(|peer| (*peer, latest.size));
             failures = if result.is_ok() { 0 } else { failures.saturating_add(1) };
             self.report(keeper, result.map(|_| latest.size));
+
+            // There is a pause after a success too, so that a busy log is sent in batches.
             let mut pause = PAUSES.nth(failures.saturating_sub(QUICK_RETRIES));
             if failures > 0 && self.config.follows_fleet && self.custodian().await.is_none() {
                 pause = pause.min(UNLINKED_PAUSE_MAX);
@@ -159,6 +164,7 @@ impl History {
             Some((same, stored)) if same == peer => stored,
             _ => self.meet(peer, head).await?,
         };
+
         while stored < head.size {
             match self.store(peer, head, stored, head.size).await? {
                 Reply::Stored(size) if size > stored => stored = size,
@@ -172,12 +178,14 @@ impl History {
                 }
             }
         }
+
         if stored > head.size {
             let size = head.size;
             return Err(format!(
                 "it has {stored} entries but this log has {size}; was it restored?"
             ));
         }
+
         Ok(peer)
     }
 
