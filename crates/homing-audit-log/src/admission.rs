@@ -48,6 +48,8 @@ fn gather(first: Job, jobs: &Receiver<Job>) -> Vec<Job> {
 
 /// Verifies a batch and rejects each request that contains an invalid entry.
 fn admit(mut batch: Vec<Job>) -> Vec<WriterJob> {
+    // The entries of all requests are verified together, so that small requests fill the cores too.
+    // `counts` tells afterwards which results belong to which request.
     let (mut unverified, mut counts) = (Vec::new(), Vec::new());
     for job in &mut batch {
         if let Job::Append { what: Payload::Unverified(entries), .. } = job {
@@ -55,6 +57,7 @@ fn admit(mut batch: Vec<Job>) -> Vec<WriterJob> {
             unverified.append(entries);
         }
     }
+
     let (mut verified, mut counts) = (verify_all(unverified).into_iter(), counts.into_iter());
     let mut verify = |payload: Payload| match payload {
         Payload::Facts(facts) => Ok(VerifiedPayload::Facts(facts)),
@@ -65,6 +68,7 @@ fn admit(mut batch: Vec<Job>) -> Vec<WriterJob> {
             results.into_iter().collect::<Result<_, _>>().map(VerifiedPayload::Verified)
         }
     };
+
     let mut admitted = Vec::with_capacity(batch.len());
     for job in batch {
         match job {
@@ -78,6 +82,7 @@ fn admit(mut batch: Vec<Job>) -> Vec<WriterJob> {
             Job::Stop => admitted.push(Job::Stop),
         }
     }
+
     admitted
 }
 

@@ -124,6 +124,7 @@ impl LogCopy {
         head: &Checkpoint,
         note: &str,
     ) -> Result<bool, ReadError> {
+        // The new root is computed in memory, so that wrong entries never reach the disk.
         let mut edges = self.edges()?;
         let mut full = Vec::new();
         for entry in entries {
@@ -132,6 +133,8 @@ impl LogCopy {
         if edges.size() != head.size || edges.frontier().root() != head.root {
             return Ok(false);
         }
+
+        // The last bundle may be partial, and is then written again with the new entries.
         let first = self.size / TILE_WIDTH;
         let mut tail = self.entries(first)?;
         tail.extend(entries.iter().map(|entry| entry.to_vec()));
@@ -140,6 +143,7 @@ impl LogCopy {
             block.iter().for_each(|entry| push_entry(&mut bundle, entry));
             self.write(&tile_path(TileKind::Entries, n, block.len() as u64), &bundle)?;
         }
+
         for tile in full {
             let path = tile_path(TileKind::Hashes(tile.level), tile.n, TILE_WIDTH);
             self.write(&path, &tile_bytes(&tile.hashes))?;
@@ -151,13 +155,18 @@ impl LogCopy {
                 self.write(&path, &tile_bytes(edges.level(level)))?;
             }
         }
+
+        // The checkpoint makes the new size count. Until it is written, the old partial tiles are
+        // still needed.
         self.write("checkpoint", note.as_bytes())?;
         (self.note, self.size) = (note.to_owned(), head.size);
+
         for path in obsolete.into_iter().flatten().map(|name| self.dir.join(name)) {
             // What cannot be removed only takes space.
             let _ = std::fs::remove_file(&path);
             let _ = path.parent().map(std::fs::remove_dir);
         }
+
         Ok(true)
     }
 

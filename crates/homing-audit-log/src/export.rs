@@ -24,6 +24,7 @@ pub struct ExportSummary {
 pub fn export(reader: &mut Reader, to: &Path) -> Result<ExportSummary, ReadError> {
     let mut out = ExportDirectory { to: to.to_path_buf(), files: 0 };
     let size = reader.size();
+
     for n in 0..size.div_ceil(TILE_WIDTH) {
         let width = (size - n * TILE_WIDTH).min(TILE_WIDTH);
         if width == TILE_WIDTH && out.has(TileKind::Entries, n) {
@@ -33,6 +34,7 @@ pub fn export(reader: &mut Reader, to: &Path) -> Result<ExportSummary, ReadError
         reader.block(n)?.iter().for_each(|entry| push_entry(&mut bundle, entry));
         out.write(&tile_path(TileKind::Entries, n, width), &bundle)?;
     }
+
     for level in 0..TILE_LEVELS_MAX as u8 {
         let hashes = size >> (8 * u32::from(level));
         for n in 0..hashes.div_ceil(TILE_WIDTH) {
@@ -45,15 +47,19 @@ pub fn export(reader: &mut Reader, to: &Path) -> Result<ExportSummary, ReadError
             out.write(&tile_path(TileKind::Hashes(level), n, width), &tile_bytes(&tile))?;
         }
     }
+
     for name in ["delegation", "cosigned.json"] {
         if let Some(bytes) = read(&reader.dir().join(name))? {
             out.write(name, &bytes)?;
         }
     }
     out.write("key", format!("{}\n", reader.key()).as_bytes())?;
+
+    // The checkpoint comes last, so that it never covers tiles that are not there yet.
     if let Some(head) = reader.head() {
         out.write("checkpoint", head.to_string().as_bytes())?;
     }
+
     Ok(ExportSummary { entries: size, files: out.files })
 }
 

@@ -99,11 +99,13 @@ impl Log {
         now: Wall,
         options: Options,
     ) -> Result<Self, LogError> {
+        // Recovery may remove files, so the lock comes first.
         let lock = prepare(dir)?;
         let keys = keys_of(dir, identity, now)?;
         let recovered = recover(dir, &keys.signer)?;
         let pending = Pending::open(dir, &recovered.noted).map_err(io_error(dir))?;
         let held = if recovered.edges.size() > 0 { options.held } else { options.awaits_first };
+
         let retries = [Retry::default(), Retry::default()];
         let writer = Writer {
             dir: dir.to_path_buf(),
@@ -123,12 +125,16 @@ impl Log {
             gate: Gate::Held,
             on_commit: options.on_commit,
         };
+
+        // Both queues are bounded, so a slow disk holds up the callers instead of filling the
+        // memory.
         let (jobs, queue) = mpsc::sync_channel(JOBS_MAX);
         let (admitted, ready) = mpsc::sync_channel(BATCHES_WAITING_MAX);
         let name = |name: &str| std::thread::Builder::new().name(name.into());
         let admits = name("audit-admission").spawn(move || admission::run(&queue, &admitted));
         let writes = name("audit-log").spawn(move || writer.run(&ready));
         let threads = vec![admits.map_err(io_error(dir))?, writes.map_err(io_error(dir))?];
+
         let (dir, head) = (dir.to_path_buf(), recovered.head);
         let log = Self { jobs, threads, retries, dir, keys, head, _lock: lock };
         if !held {

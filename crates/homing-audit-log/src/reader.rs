@@ -382,22 +382,28 @@ impl Reader {
         };
         let external = std::fs::read_to_string(self.dir.join("witnessed"));
         let external = external.ok().and_then(|text| parse(&text));
+
+        // Signatures can share a note only if they are for the same checkpoint.
         if let Some(cosigned) = self.cosigned()?
             && let Some((mut note, size)) = parse(&cosigned.note)
             && external.as_ref().is_none_or(|(other, _)| other.text == note.text)
         {
             for line in external.into_iter().flat_map(|(other, _)| other.signatures) {
-                let is_new =
-                    note.signatures.iter().all(|l| (&l.name, l.id) != (&line.name, line.id));
+                let is_new = note
+                    .signatures
+                    .iter()
+                    .all(|held| (&held.name, held.id) != (&line.name, line.id));
                 if is_new && note.signatures.len() < NOTE_SIGNATURES_MAX {
                     note.signatures.push(line);
                 }
             }
             return Ok((note, size, cosigned));
         }
+
         if let Some((note, size)) = external {
             return Ok((note, size, Cosigned::default()));
         }
+
         let no_entry = ReadError::NoEntry { index, size: self.size() };
         let head = self.head.clone().filter(|_| index < self.size()).ok_or(no_entry)?;
         Ok((head, self.size(), Cosigned::default()))

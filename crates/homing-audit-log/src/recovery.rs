@@ -135,19 +135,25 @@ impl<'k> Replay<'k> {
             EntryError::UnknownKind(_) => Fault::Entry { index, source: error }.into(),
             _ => damaged(format!("entry {index}: {error}")),
         })?;
+
         let (claimed, leaf) = (entry.claimed(), Hash::leaf(&bytes));
         if index >= known {
             let taken = self.chains.take(index, claimed, leaf);
             taken.map_err(|fault| damaged(fault.to_string()))?;
         }
+
+        // These digests keep a pending fact that has reached the log from being logged twice.
         let noted = TimedFact { time: claimed.time, fact: claimed.fact.clone() };
         self.noted.push_back(noted.digest());
         if self.noted.len() > PENDING_MAX {
             self.noted.pop_front();
         }
+
         let mut full = Vec::new();
         self.edges.push(leaf, &mut full);
         self.tail.push(bytes);
+
+        // The entry may complete a block, whose files the previous run may not have written.
         let Some(n) = full.first().map(|tile| tile.n) else { return Ok(()) };
         let mut bundle = Vec::new();
         self.tail.drain(..).for_each(|entry| push_entry(&mut bundle, &entry));

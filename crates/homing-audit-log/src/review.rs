@@ -111,6 +111,8 @@ pub fn review(
     let known = known.iter().map(|note| Checkpoint::verify(note, &key));
     let mut known = known.collect::<Result<Vec<_>, _>>().map_err(ReviewError::Seen)?;
     known.extend(source.cosigned_head(&key)?);
+
+    // Signatures are checked on other threads while this one walks through the entries.
     let review = Review::new(&head.origin, &known);
     let checked = Signatures::start();
     let mut levels = Levels::default();
@@ -119,6 +121,7 @@ pub fn review(
         ReviewError::Fault(fault) => moved(source, fault, head.size).into(),
         other => other,
     });
+
     // Report the earliest fault, whichever thread found it.
     match (checked.finish(), entries) {
         (Some(bad), Err(ReviewError::Fault(fault))) => {
@@ -146,6 +149,7 @@ fn walk(
         let width = (head.size - n * TILE_WIDTH).min(TILE_WIDTH);
         let Some(entries) = source.entries(n, width)? else { break };
         let tile = source.leaves(n, width)?;
+
         let first = review.size();
         let mut block = Vec::with_capacity(entries.whole.len());
         let mut leaves = Vec::with_capacity(entries.whole.len());
@@ -161,6 +165,7 @@ fn walk(
             }
             leaves.push(Hash::leaf(entry));
         }
+
         let short = (block.len() as u64) < width;
         // Check even after a fault, because an earlier bad signature takes precedence.
         checked.check(first, block);
@@ -171,12 +176,14 @@ fn walk(
             let what = format!("entry {} is cut off, or its length was changed", review.size());
             return Err(ReadError::Damaged { file, what }.into());
         }
+
         levels.push(&leaves);
         progress(Progress { entries: review.size(), of: head.size });
         if short {
             break;
         }
     }
+
     Ok(review.finish(head)?)
 }
 
