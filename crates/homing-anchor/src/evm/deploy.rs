@@ -63,6 +63,7 @@ pub async fn deploy(
     let transaction = creation(&chain, nonce, terms).await?;
     let (raw, hash) = account.sign(transaction);
     let contract = chain.owner.create(nonce);
+
     // After any other error, and after a repeated request, the node may have it all the same.
     if let Err(error @ (AnchorError::Refused { .. } | AnchorError::Unfunded { .. })) =
         chain.send(&raw).await
@@ -72,6 +73,8 @@ pub async fn deploy(
         return Err(error);
     }
     on_sent(contract.into_array());
+
+    // An error here says nothing about the transaction, so only the timeout ends the wait.
     let mined = async {
         loop {
             match chain.receipt(hash).await {
@@ -87,6 +90,7 @@ pub async fn deploy(
     if !receipt.succeeded() {
         return Err(AnchorError::Reverted { hash: hash.to_string() });
     }
+
     Ok(Deployed {
         contract: contract.into_array(),
         account: chain.owner.into_array(),
@@ -99,6 +103,7 @@ pub async fn deploy(
 /// Builds the deployment transaction within the cost limits.
 async fn creation(chain: &Chain, nonce: u64, terms: &Terms) -> Result<TxEip1559, AnchorError> {
     chain.check_id(terms.chain_id).await?;
+
     let head = chain.head().await?;
     let base: u128 = head.base_fee_per_gas.map_or(0, |fee| fee.to());
     let priority = chain.priority_fee(base).await?;
@@ -106,12 +111,16 @@ async fn creation(chain: &Chain, nonce: u64, terms: &Terms) -> Result<TxEip1559,
     if asked > ceiling {
         return Err(AnchorError::Fee { asked, ceiling });
     }
+
     let input = contract::creation_code();
     let estimate = json!([{ "from": chain.owner, "input": input }]);
     let needed: u64 = chain.paid_call::<U64>("eth_estimateGas", estimate).await?.to();
     if needed > terms.max_gas {
         return Err(AnchorError::Gas { needed, ceiling: terms.max_gas });
     }
+
+    // The gas limit leaves 20% for an estimate that is too low, and the fee leaves room for the
+    // base fee to double.
     Ok(TxEip1559 {
         chain_id: terms.chain_id,
         nonce,

@@ -93,6 +93,8 @@ impl EvmAnchor {
                 || (has_ended && journal.recorded(false)? >= journal.updates_wanted()?);
             Ok(has_updates && (tip == 0 || journal.has_mark(tip)?))
         };
+
+        // No anchor is older than its log, which bounds the search.
         if let Some(listing) = self.listing
             && journal.number(START)? == 0
             && !is_complete(journal)?
@@ -100,6 +102,9 @@ impl EvmAnchor {
             let before = self.chain.block_before(listing.begun_ms, now_ms, newest).await?;
             journal.set_number(START, before + 1)?;
         }
+
+        // Providers limit log scans, so one is made only if the search by nonce gives up. What it
+        // reads before the blocks are final has to be read again.
         if !is_complete(journal)? && !self.bisect(journal, head, nonce).await? {
             let has_all = |journal: &Journal| Ok(has_ended && is_complete(journal)?);
             if !self.scan(journal, head, last_final, has_all).await? {
@@ -110,6 +115,9 @@ impl EvmAnchor {
             }
         }
         journal.set_number(ACCOUNTED, nonce)?;
+
+        // A node that lags omits events without an error. So if an anchor is still missing, the
+        // next search goes back as far as a node may lag.
         let rescan = journal.number(RESCAN)?;
         if !is_complete(journal)? {
             rewind(journal, last_final.saturating_sub(LAG_BLOCKS_MAX))?;
@@ -119,6 +127,7 @@ impl EvmAnchor {
             }
             journal.set_number(READ, last_final)?;
         }
+
         Ok(true)
     }
 
@@ -141,6 +150,8 @@ impl EvmAnchor {
         if nonce.saturating_sub(known) > BISECTED_TRANSACTIONS_MAX {
             return Ok(false);
         }
+
+        // Each pass finds the first block after `low` that has a transaction of the account.
         while known < nonce {
             let (mut high, mut reached) = (head, nonce);
             while low + 1 < high {
@@ -151,6 +162,7 @@ impl EvmAnchor {
                     None => return Ok(false),
                 }
             }
+
             let missing = || {
                 self.chain
                     .rpc
@@ -160,9 +172,12 @@ impl EvmAnchor {
             for receipt in self.chain.block_content(hash).await?.ok_or_else(missing)?.1 {
                 record(journal, &self.chain.events_in(&receipt))?;
             }
+
+            // Progress is saved after each block, because the next call to the node may fail.
             (low, known) = (high, reached);
             journal.set_number(ACCOUNTED, known)?;
         }
+
         Ok(true)
     }
 

@@ -36,11 +36,15 @@ pub async fn block_status(
     if *emitter != contract {
         return other(format!("it refers to contract {}", Address::from(*emitter)));
     }
+
     let chain = open(rpc_url, contract)?;
     let found = chain.chain_id().await?;
     if found != *chain_id {
         return other(format!("it refers to chain {chain_id}, but the node is on chain {found}"));
     }
+
+    // Offline, a proof only shows that the event belongs to its header. Anyone can make up a
+    // header, so the chain has to confirm its hash.
     match chain.hash_at(*block).await? {
         Some(hash) if hash.0 == *block_hash => {}
         Some(_) => return other(format!("block {block} has a different hash on this chain")),
@@ -50,6 +54,7 @@ pub async fn block_status(
             ));
         }
     }
+
     let Search { head, last_final, .. } = Search::on(chain).await?;
     let head: u64 = head.number.to();
     Ok(BlockStatus { is_final: last_final >= *block, depth: head.saturating_sub(*block) })
@@ -156,6 +161,8 @@ impl Search {
     ) -> Result<Vec<ChainRecord>, AnchorError> {
         let origins = json!(origins.iter().map(B256::from).collect::<Vec<_>>());
         let head: u64 = self.head.number.to();
+
+        // The provider's limit is unknown, so the first query asks for all blocks.
         let (mut records, mut next, mut range, mut successes) = (Vec::new(), from, head + 1, 0);
         while next <= head {
             let to = head.min(next.saturating_add(range - 1));
@@ -179,10 +186,12 @@ impl Search {
                     }
                 }
             }
+
             if records.len() > RECORDS_MAX {
                 return Err(self.chain.rpc.away("eth_getLogs", "there are too many events"));
             }
         }
+
         Ok(records)
     }
 }

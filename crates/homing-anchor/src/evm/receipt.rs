@@ -98,7 +98,8 @@ pub(crate) fn prove(
     (header, receipts): (&Header, &[RpcReceipt]),
     is_it: impl Fn(&contract::ContractEvent) -> bool,
 ) -> Result<Option<EvmEvidence>, EvidenceError> {
-    let Some(index) = receipts.iter().position(|r| r.transaction_hash == transaction) else {
+    let Some(index) = receipts.iter().position(|receipt| receipt.transaction_hash == transaction)
+    else {
         return Ok(None);
     };
     let receipt = &receipts[index];
@@ -107,6 +108,9 @@ pub(crate) fn prove(
             && contract::decode_event(&log.topics, &log.data).is_some_and(|decoded| is_it(&decoded))
     };
     let Some(log) = receipt.logs.iter().position(fits) else { return Ok(None) };
+
+    // A verifier computes both hashes from these encodings. If they differ from the chain's, the
+    // evidence would be worthless.
     if header.hash_slow() != hash {
         return Err(proof(
             "the header does not match the block hash; this chain's header format is not supported",
@@ -119,6 +123,7 @@ pub(crate) fn prove(
             "the receipts do not match the header; this chain's receipt format is not supported",
         ));
     }
+
     let evidence = EvmEvidence {
         chain_id,
         contract: contract.into_array().into(),
@@ -161,6 +166,7 @@ pub(crate) fn confirm(
     if alloy_rlp::encode(&header) != evidence.header[..] {
         return Err(EvidenceError::Format("the header has unknown fields".into()));
     }
+
     if evidence.proof.len() > PROOF_NODES_MAX {
         return Err(EvidenceError::Format("the receipt proof has too many nodes".into()));
     }
@@ -169,11 +175,14 @@ pub(crate) fn confirm(
     let key = Nibbles::unpack(alloy_rlp::encode(evidence.index));
     verify_proof(header.receipts_root, key, Some(evidence.receipt.to_vec()), &nodes)
         .map_err(|e| proof(&format!("the receipt is not in the block: {e}")))?;
+
+    // A block also has receipts for transactions that failed.
     let receipt = receipt(&evidence.receipt)?;
     if !receipt.status.coerce_status() {
         return Err(proof("the transaction reverted"));
     }
     let owner = owner_of(evidence, &receipt, origin, wanted)?;
+
     Ok(VerifiedAnchor::Chain {
         chain_id: evidence.chain_id,
         contract: *evidence.contract,

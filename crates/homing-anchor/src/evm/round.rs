@@ -26,20 +26,26 @@ impl Anchor for EvmAnchor {
         let head = self.chain.head().await?;
         let last_final = self.last_final(&head).await?;
         let mut round = Round { again: self.config.poll, ..Round::default() };
+
+        // A node that has not reached our latest mark would report an old nonce and miss anchors.
         let height: u64 = head.number.to();
         let (last, open) = (journal.final_before(u64::MAX)?, journal.open_marks(usize::MAX >> 1)?);
         if last.iter().chain(open.last()).any(|mark| mark.block > height) {
             round.held = Some(DeferralReason::NodeBehind);
             return Ok(round);
         }
+
+        // What the chain already has must be known before sending, or it would be paid for twice.
         round.removed = self.remove_orphans(journal).await?;
         let nonce = self.chain.nonce(&tag(height)).await?;
         let is_settled = self.settle_transactions(journal, height, nonce).await?;
         if is_settled && !self.discover(journal, &head, last_final, nonce, now_ms).await? {
             (round.held, round.again) = (Some(DeferralReason::Reading), std::time::Duration::ZERO);
         }
+
         // A block that yields no evidence is reported, but does not hold up later anchors.
         let confirmed = self.confirm_final(journal, last_final).await;
+
         // Everything read above is only valid while its block is part of the chain.
         if is_settled
             && round.held.is_none()
@@ -50,6 +56,7 @@ impl Anchor for EvmAnchor {
             }
             self.send_next(journal, &head, nonce, now_ms, &mut round).await?;
         }
+
         round.confirmed = confirmed?;
         Ok(round)
     }
@@ -119,6 +126,8 @@ impl EvmAnchor {
             if mark.block > last_final {
                 break;
             }
+
+            // Neighbouring marks often share a block, whose receipts are then fetched only once.
             let hash = B256::from(mark.block_hash);
             if block.as_ref().is_none_or(|(known, _)| *known != hash) {
                 if self.is_canonical(&mark).await? != Some(true) {
@@ -128,6 +137,7 @@ impl EvmAnchor {
                 block = Some((hash, content));
             }
             let Some((_, (header, receipts))) = &block else { continue };
+
             let ours = |decoded: &super::contract::ContractEvent| {
                 let starts = match (decoded.subject, mark.subject) {
                     (Subject::Updates { first: a, .. }, Subject::Updates { first: b, .. }) => {
@@ -146,6 +156,8 @@ impl EvmAnchor {
                 (header, receipts),
                 ours,
             );
+
+            // One mark without evidence does not hold up the others.
             match made {
                 Ok(Some(evidence)) => {
                     journal.finish(&mark, &Evidence::Evm(evidence))?;
@@ -155,6 +167,7 @@ impl EvmAnchor {
                 Err(error) => failure = Some(error),
             }
         }
+
         failure.map_or(Ok(confirmed), |error| Err(error.into()))
     }
 }

@@ -101,10 +101,14 @@ impl Rpc {
         let id = self.next.fetch_add(1, Ordering::Relaxed);
         let body = json!({ "jsonrpc": "2.0", "id": id, "method": method, "params": params });
         let request = self.client.post(self.url.clone()).json(&body);
+
+        // Silence is waited out only by a command, which would lose its work, and only if the node
+        // has answered before. Otherwise the URL may simply be wrong.
         let outwaits = self.caller == Caller::Command && self.has_answered.load(Ordering::Relaxed);
         let silent = |error| Failure(error, outwaits.then_some(Duration::ZERO));
         let http::Reply { status, retry_after, body } =
             http::exchange(&self.url, request, RPC_ANSWER_BYTES_MAX).await.map_err(silent)?;
+
         let message = match serde_json::from_slice(&body) {
             Ok(Answer { error: Some(fault), .. }) => fault.message,
             Ok(Answer { result, .. }) if status.is_success() => {
@@ -118,12 +122,15 @@ impl Rpc {
             }
             _ => format!("HTTP {status}"),
         };
+
+        // Error codes differ between providers, so the wording decides whether to try again.
         let (text, least) = (message.to_lowercase(), Some(retry_after.unwrap_or_default()));
-        let has = |words: &[&str]| words.iter().any(|it| text.contains(it));
+        let has = |words: &[&str]| words.iter().any(|word| text.contains(word));
         // "Try again with a smaller range" is a refusal, and so is a search that takes too long.
         let is_too_much = has(&["range"]) || (method == "eth_getLogs" && has(&TIMEOUTS));
         let is_passing = has(&BEHIND)
             || (!is_too_much && (status.is_server_error() || has(&PASSING) || has(&TIMEOUTS)));
+
         Err(if status == StatusCode::TOO_MANY_REQUESTS {
             Failure(self.away(method, &format!("rate limit or quota exceeded: {message}")), least)
         } else if is_passing {

@@ -42,16 +42,21 @@ impl EvmAnchor {
             Subject::Point(point) => self.origin_of(point) != self.chain.origin,
             Subject::Updates { .. } => journal.waiting(true)?.entries > 0,
         };
+
         let late = millis(self.config.replace_after);
         let is_late = |since: u64| now_ms.saturating_sub(since) >= late;
         let shown = self.shown(before.as_ref()).await?;
         // The sequencer of a rollup shows no pending transaction, and any node may have dropped one.
         let taken = journal.taken(nonce)?.map(|(fee, priority)| Price { fee, priority });
-        let accepted = shown.or(taken.filter(|_| before.is_some()));
+        let accepted = if before.is_some() { shown.or(taken) } else { shown };
         let latest = before
             .clone()
-            .filter(|it| accepted == Some(Price { fee: it.fee, priority: it.priority }));
-        let is_kept = latest.as_ref().is_some_and(|it| it.covers(subject) && !is_late(it.sent_ms));
+            .filter(|sent| accepted == Some(Price { fee: sent.fee, priority: sent.priority }));
+        let is_kept =
+            latest.as_ref().is_some_and(|sent| sent.covers(subject) && !is_late(sent.sent_ms));
+
+        // A pending transaction that is not ours has the nonce. It gets as long to be mined as one
+        // of ours would, before we compete with it.
         if accepted.is_none() && self.chain.nonce("pending").await? > nonce {
             if !is_late(*self.foreign_since_ms.get_or_insert(now_ms)) {
                 round.held = Some(DeferralReason::ForeignTransaction);
@@ -60,6 +65,9 @@ impl EvmAnchor {
         } else {
             self.foreign_since_ms = None;
         }
+
+        // Without a new price, the latest transaction stands. It is sent again if the node does not
+        // show it.
         let price = if is_kept { None } else { self.price(head, accepted, round).await? };
         let signed = match (price, latest) {
             (Some(price), _) => self.sign(journal, subject, nonce, price, before, now_ms).await,
@@ -70,6 +78,7 @@ impl EvmAnchor {
                 return Ok(());
             }
         };
+
         let error = match signed {
             Ok(sent) => {
                 // Sending it again is not progress, so the worker may still slow down.
@@ -86,6 +95,7 @@ impl EvmAnchor {
             }
             Err(error) => error,
         };
+
         // Another process or agent may have been faster, which fails the estimate or the transaction.
         let is_refusal = matches!(error, AnchorError::Refused { .. });
         if says(&error, &NONCE_TAKEN) || (is_refusal && self.chain.nonce("pending").await? > nonce)
@@ -176,6 +186,7 @@ impl EvmAnchor {
         if needed > ceiling {
             return Err(AnchorError::Gas { needed, ceiling });
         }
+
         // Add 20% in case the state changes after the estimate.
         let gas_limit = (needed + needed / 5).min(ceiling);
         self.chain.check_funds(gas_limit, price).await?;
@@ -191,10 +202,15 @@ impl EvmAnchor {
             input,
         };
         let (raw, hash) = self.account.sign(transaction);
-        if let Some(same) = before.as_ref().filter(|it| it.raw == raw) {
+
+        // The same bytes are the same transaction, which keeps its original time of sending.
+        if let Some(same) = before.as_ref().filter(|sent| sent.raw == raw) {
             return Ok(same.clone());
         }
-        let mut hashes = before.map_or_default(|f| f.hashes);
+
+        // Any version of the transaction may be the one that is mined, so all hashes are kept. They
+        // are saved before it is sent, so that a crash cannot lose track of it.
+        let mut hashes = before.map_or_default(|sent| sent.hashes);
         hashes.push(hash.0);
         let sent = SentTransaction {
             nonce,

@@ -53,6 +53,9 @@ impl Journal {
                 matches!(latest, Some(Evidence::Evm(e)) if (e.chain_id, *e.contract) != (chain_id, contract))
             }
         };
+
+        // The old state goes in the same transaction that names the new target, so that a crash
+        // cannot leave one without the other.
         let failed = |error| sqlite(&self.path, error);
         let transaction = self.connection.transaction().map_err(failed)?;
         if has_moved {

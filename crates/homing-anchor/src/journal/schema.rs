@@ -45,6 +45,7 @@ pub(super) fn prepare(journal: &mut Journal) -> Result<(), JournalError> {
     db.pragma_update(None, "synchronous", "FULL").map_err(failed)?;
     // On macOS, a plain `fsync` leaves the data in the disk's cache.
     db.pragma_update(None, "fullfsync", true).map_err(failed)?;
+
     let version_of =
         |db: &Connection| db.query_row("PRAGMA user_version", [], |r| r.get::<_, i64>(0));
     // The daemon and a command may create the tables at the same time.
@@ -53,6 +54,8 @@ pub(super) fn prepare(journal: &mut Journal) -> Result<(), JournalError> {
         _ => TransactionBehavior::Deferred,
     };
     let transaction = db.transaction_with_behavior(behavior).map_err(failed)?;
+
+    // The version is read again, because the other process may have been first.
     let version = version_of(&transaction).map_err(failed)?;
     if version > VERSION {
         return Err(JournalError::Newer { path });
@@ -61,6 +64,8 @@ pub(super) fn prepare(journal: &mut Journal) -> Result<(), JournalError> {
         transaction.execute_batch(TABLES).map_err(failed)?;
         transaction.pragma_update(None, "user_version", VERSION).map_err(failed)?;
     }
+
+    // Sizes and roots mean nothing for another log, so a journal serves only its first.
     let select = "SELECT value FROM meta WHERE key = 'origin'";
     let owner: Option<String> =
         transaction.query_row(select, [], |r| r.get(0)).optional().map_err(failed)?;
@@ -71,6 +76,7 @@ pub(super) fn prepare(journal: &mut Journal) -> Result<(), JournalError> {
         Some(_) => {}
         None => set(&transaction, "origin", &journal.origin).map_err(failed)?,
     }
+
     transaction.commit().map_err(failed)
 }
 

@@ -152,12 +152,17 @@ impl Anchor for TsaAnchor {
         if !remaining.is_zero() {
             return Ok(Round { again: remaining, ..round });
         }
+
+        // The request is counted first, so that one that fails counts too.
         let origin = journal.origin().to_owned();
         journal.count("sent", 1)?;
         round.sent = 1;
         let token = self.stamp(&origin, &point).await?;
         let evidence = Evidence::TimeStamp(TimeStamp { token: token.clone().into() });
         confirm(&token, &origin, &point, &self.config.authorities)?;
+
+        // A token is final at once. It has no block, so its own digest stands in for a block's
+        // hash.
         let mark = Mark {
             id: 0,
             subject: Subject::Point(point),

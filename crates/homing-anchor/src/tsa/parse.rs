@@ -41,16 +41,19 @@ impl Token {
             return Err(malformed());
         };
         signers.tag().assert_eq(Tag::Set)?;
+
         let inner: EncapsulatedContentInfo = inner.decode_as()?;
         if (outer.content_type, inner.econtent_type) != (ID_SIGNED_DATA, ID_CT_TST_INFO) {
             return Err(Tag::ObjectIdentifier.value_error());
         }
+
         let content =
             inner.econtent.filter(|c| c.tag() == Tag::OctetString).ok_or_else(malformed)?;
         let info = Vec::<Any>::from_der(content.value())?;
         let [_version, _policy, imprint, serial, time, rest @ ..] = &info[..] else {
             return Err(malformed());
         };
+
         let set = optional.iter().find(|field| field.tag() == CERTIFICATES);
         Ok(Self {
             content: content.value().to_vec(),
