@@ -165,6 +165,7 @@ pub(crate) fn summarize_collateral(json: &[u8]) -> Result<(String, (Wall, Wall))
 pub(crate) fn check_collateral_integrity(json: &[u8]) -> Result<(), VerifyError> {
     let set = parse_collateral(json)?;
     let damaged = |what: &str| VerifyError::Signature { what: format!("Intel's {what}") };
+
     for (what, chain, text, signature) in [
         ("TCB info", &set.tcb_info_issuer_chain, &set.tcb_info, &set.tcb_info_signature),
         (
@@ -179,6 +180,7 @@ pub(crate) fn check_collateral_integrity(json: &[u8]) -> Result<(), VerifyError>
             return Err(damaged(what));
         }
     }
+
     let issuers = x509::certificates(set.pck_crl_issuer_chain.as_bytes())?;
     for crl in [&set.pck_crl, &set.root_ca_crl].into_iter().filter_map(|der| parse_crl(der)) {
         if !x509::parse_all(&issuers)
@@ -187,6 +189,7 @@ pub(crate) fn check_collateral_integrity(json: &[u8]) -> Result<(), VerifyError>
             return Err(damaged("CRL"));
         }
     }
+
     Ok(())
 }
 

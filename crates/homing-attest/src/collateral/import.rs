@@ -124,6 +124,8 @@ impl Pool {
         let mut all: Vec<_> = x509::parse_all(&self.certificates).collect();
         // Intel has reissued certificates with the same key.
         all.sort_by_key(|certificate| std::cmp::Reverse(x509::validity(certificate)));
+
+        // The files do not say which certificate signed which part, so each one is tried.
         let signer_of = |part: &SignedJson, what: &str| {
             let signed = |c: &&X509Certificate<'_>| intel::signed(c, &part.text, &part.signature);
             let what =
@@ -134,6 +136,7 @@ impl Pool {
             (signer_of(tcb_info, "TCB info")?, signer_of(qe_identity, "QE identity")?);
         let root = x509::find_issuer(tcb_signer, &all).map_err(|_| missing("Intel's root"))?;
         let root_ca_crl = self.newest_crl(root).ok_or_else(|| missing("the root CA's CRL"))?;
+
         let chain = |first: &X509Certificate<'_>| pem(first) + &pem(root);
         let authorities =
             all.iter().filter(|c| c.issuer() == root.subject() && c.subject() != root.subject());
@@ -151,6 +154,7 @@ impl Pool {
                 pck_certificate_chain: None,
             })
         };
+
         let sets: Vec<_> = authorities.filter_map(set).collect();
         if sets.is_empty() {
             return Err(missing("the PCK CRL with its issuer chain"));

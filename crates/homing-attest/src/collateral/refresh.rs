@@ -50,10 +50,12 @@ impl Refresh<'_> {
         let (mut queue, mut done) = (VecDeque::from(cache.queries()?), Vec::new());
         let mut services = Services::new(self.sources, self.progress);
         let mut report = RefreshReport::default();
+
         while let Some(query) = queue.pop_front() {
             if done.contains(&query) {
                 continue;
             }
+
             if self.force || query.is_due(now, &known) {
                 (self.progress)(&format!("fetching {query}"));
                 match services.fetch(&query).await.and_then(|body| self.accept(now, &query, &body))
@@ -70,9 +72,12 @@ impl Refresh<'_> {
             } else {
                 report.current += 1;
             }
+
+            // A current item may still lack what it depends on, so its follow-ups are queued too.
             queue.extend(query.follow_ups(&known));
             done.push(query);
         }
+
         Ok(report)
     }
 

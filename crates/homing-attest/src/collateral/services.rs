@@ -100,6 +100,8 @@ impl<'a> Services<'a> {
                 (vec![sources.nvidia_ocsp.clone()], Some(request.as_slice()))
             }
         };
+
+        // A report may not tell which product its chip is, so a VCEK can have several URLs.
         let mut failure = FetchError::Missing("the requested item");
         for url in urls {
             match self.send(&url, ocsp_request).await {
@@ -189,11 +191,14 @@ impl<'a> Services<'a> {
                 .body(body.to_vec()),
             None => client.get(url),
         };
+
         let unreachable = |error: reqwest::Error| FetchError::Unreachable {
             host: host.to_owned(),
             reason: with_causes(&error.without_url()),
         };
         let response = request.send().await.map_err(unreachable)?;
+
+        // A 503 counts as a request to wait only if it says for how long.
         let (status, headers) = (response.status(), response.headers().clone());
         let pause = match status {
             StatusCode::TOO_MANY_REQUESTS => {
@@ -208,6 +213,7 @@ impl<'a> Services<'a> {
         if !status.is_success() {
             return Err(FetchError::Status { host: host.to_owned(), status });
         }
+
         let body = http::read_body(response).await.map_err(unreachable)?;
         Ok(Response { headers, body: body.ok_or(FetchError::TooLarge)? })
     }

@@ -116,6 +116,7 @@ impl Search<'_> {
                 found.add(platform, &path, opened);
             }
         };
+
         probe(Platform::Tdx, TSM_REPORTS, &|path| tsm::open(path, Platform::Tdx));
         // The device itself only makes reports for the local machine. Its driver provides quotes
         // through configfs.
@@ -131,6 +132,9 @@ impl Search<'_> {
         }
         probe(Platform::Sgx, "dev/attestation", &gramine::open);
         probe(Platform::Nvidia, "dev/nvidiactl", &|_| nvattest::open(search_path));
+
+        // An Azure VM offers these platforms through its vTPM instead of a device. A machine has at
+        // most one of the two, so the first that is found ends the search.
         for platform in [Platform::Snp, Platform::Tdx] {
             let is_settled = found.has(Platform::Snp) || found.has(Platform::Tdx);
             if self.platforms.contains(&platform) && !is_settled {
@@ -138,6 +142,7 @@ impl Search<'_> {
                 found.add(platform, self.tpm.location(), opened);
             }
         }
+
         found
     }
 }

@@ -63,6 +63,9 @@ impl Part {
                 }
             };
         };
+
+        // The vendor's signature shows that the evidence is genuine, but only the binding shows
+        // that it was made for this statement.
         let found = crate::verify(
             platform,
             &Evidence::from_bytes(&self.evidence)?,
@@ -73,6 +76,7 @@ impl Part {
         if !binding.matches(&found) {
             return Err(VerifyError::rejected(MISMATCH));
         }
+
         let mut claims = Claims::new(self.kind);
         found.measurements.iter().for_each(|(name, value)| claims.measure(name, value));
         claims.problems.extend(found.debug.then(|| format!("{platform} is in debug mode")));

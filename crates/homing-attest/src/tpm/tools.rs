@@ -76,12 +76,16 @@ impl Tools {
         let mut command = Command::new(&program);
         command.args(args.split(' ')).args(["--tcti", &self.tcti]).current_dir(&self.dir);
         command.stdin(Stdio::null()).stdout(Stdio::null());
+
+        // Errors go to a file, because a pipe that nobody reads could block the program.
         let mut child = match command.stderr(File::create(self.dir.path().join("log"))?).spawn() {
             Err(e) if e.kind() == io::ErrorKind::NotFound => {
                 return Err(TpmError::NotInstalled(program));
             }
             child => child?,
         };
+
+        // The standard library cannot wait for a child with a timeout, and a TPM may hang.
         for _ in 0..POLLS_MAX {
             match child.try_wait()? {
                 Some(status) if status.success() => return Ok(()),
@@ -97,6 +101,7 @@ impl Tools {
                 None => std::thread::sleep(POLL_INTERVAL),
             }
         }
+
         child.kill()?;
         child.wait()?;
         Err(TpmError::Failed { program, reason: "the TPM did not respond".into() })
