@@ -120,6 +120,9 @@ pub fn from_json(text: &str) -> Result<IdentityKey, IdentityError> {
     if text.trim().is_empty() {
         return Err(IdentityError::Empty);
     }
+
+    // The schema and the type are read first, so that a file of another kind is reported as such,
+    // and not as one with wrong fields.
     let head = read_head(text)?;
     let word = |value: &Option<Value>| {
         let text = value.as_ref().and_then(Value::as_str).unwrap_or("none");
@@ -131,6 +134,8 @@ pub fn from_json(text: &str) -> Result<IdentityKey, IdentityError> {
     if word(&head.kind) != "ed25519" {
         return Err(IdentityError::Type { got: word(&head.kind) });
     }
+
+    // The parser's own message could quote the secret, so it is dropped.
     let file: IdentityFile = serde_json::from_str(text).map_err(|_| IdentityError::Fields)?;
     let seed = parse_hex_32(&file.secret_key).ok_or(IdentityError::Secret)?;
     let key = match (&file.working, file.schema.as_str()) {
@@ -138,6 +143,7 @@ pub fn from_json(text: &str) -> Result<IdentityKey, IdentityError> {
         (Some(working), WORKING_SCHEMA) => working.certify(IdentityKey::from_seed(seed))?,
         _ => return Err(IdentityError::Fields),
     };
+
     if key.public() != file.public_key {
         return Err(IdentityError::Swapped { what: "public_key" });
     }
@@ -147,6 +153,7 @@ pub fn from_json(text: &str) -> Result<IdentityKey, IdentityError> {
     if Address::of(&key.node_id()) != file.address {
         return Err(IdentityError::Swapped { what: "address" });
     }
+
     Ok(key)
 }
 

@@ -247,10 +247,12 @@ impl AgentRecord {
             true => Err(RecordError::ControlCharacter { what }),
             false => Ok(()),
         };
+
         within("relays", self.relays.len(), RELAYS_MAX)?;
         within("direct addresses", self.direct.len(), DIRECT_ADDRESSES_MAX)?;
         within("services", self.services.len(), SERVICES_MAX)?;
         within("tags", self.tags.len(), TAGS_MAX)?;
+
         for tag in &self.tags {
             within("bytes in a tag", tag.len(), TAG_BYTES_MAX)?;
             printable("a tag", tag)?;
@@ -259,12 +261,14 @@ impl AgentRecord {
             within("bytes in the card URL", card.url.len(), CARD_URL_BYTES_MAX)?;
             printable("the card URL", &card.url)?;
         }
-        if let Some(relay) = self.relays.iter().find(|r| !r.is_well_formed()) {
+
+        if let Some(relay) = self.relays.iter().find(|relay| !relay.is_well_formed()) {
             return Err(RecordError::Relay { url: relay.url.chars().take(128).collect() });
         }
         if self.expires.since(self.issued) > RECORD_LIFETIME_MAX || self.expires <= self.issued {
             return Err(RecordError::Lifetime { issued: self.issued, expires: self.expires });
         }
+
         Ok(())
     }
 }

@@ -360,12 +360,14 @@ impl UnverifiedStatement {
         if issued > now.wall.after(CLOCK_SKEW_MAX) {
             return Err(StatementError::FromTheFuture { issued, now: now.wall });
         }
+
         let deference = deference::read(payload);
         let ends = ends::read(payload);
         let is_share = share::read(payload);
         let mut content = self.content;
         let limits = limits::restore(&mut content, payload).unwrap_or_default();
         let epoch = Generation::epoch_of(certificate.as_ref());
+
         Ok(SignedStatement {
             content,
             bytes: self.bytes,

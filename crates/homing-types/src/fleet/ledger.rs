@@ -173,6 +173,7 @@ impl Ledger {
         if self.contains(notice.id()) {
             return Ok(false);
         }
+
         self.check_authority(&notice)?;
         if notice.is_from_the_future(now) {
             return Err(FleetError::FromTheFuture { issued: notice.signed(), now });
@@ -180,6 +181,7 @@ impl Ledger {
         if notice.invitation().is_some_and(|invitation| invitation.confirmed().is_some()) {
             return Err(FleetError::Invalid("a confirmation does not belong in the ledger".into()));
         }
+
         // The invitations of an invite-only key travel in tokens and memberships alone. So it can
         // neither fill the ledger nor displace another key's invitation.
         if self.inviters.contains_key(&notice.signer()) || self.is_replaced(&notice) {
@@ -191,12 +193,14 @@ impl Ledger {
         if self.policies.is_outdated(&notice) {
             return Ok(false);
         }
+
         // A signer of version 0.1 makes no snapshots, and relies on this to make room.
         let is_dead =
             |notice: &Notice| notice.invitation().is_some_and(|i| compaction::is_dead(now, i));
         if self.exceeds_eighths(4) && is_dead(&notice) {
             return Ok(false);
         }
+
         // The last eighth is reserved, so that the fleet's key can always dismiss and revoke.
         let is_routine = matches!(
             notice.body(),
@@ -209,6 +213,8 @@ impl Ledger {
         if self.exceeds_eighths(eighths) {
             return Err(FleetError::Full);
         }
+
+        // Retiring a key can void what it has signed, so all notices are then checked again.
         self.index(notice.clone());
         if notice.retires_key() {
             self.rebuild(|_| false);
@@ -243,6 +249,7 @@ impl Ledger {
         if notice.fleet() != self.id {
             return Err(FleetError::OtherFleet);
         }
+
         let signer = notice.signer();
         let allowed = match notice.body() {
             Body::Rotation { generation, .. } => {
@@ -271,6 +278,7 @@ impl Ledger {
         if self.notices.is_empty() {
             self.name = notice.fleet_name().clone();
         }
+
         match notice.body() {
             Body::Rotation { key, generation, keep } => {
                 (self.root, self.generation) = (*key, *generation);
@@ -329,10 +337,13 @@ impl Ledger {
             }
             _ => {}
         }
+
         for subject in notice.marks() {
             let at = self.marks.entry(subject).or_default();
             *at = notice.issued().max(*at);
         }
+
+        // Snapshots have a limit of their own, and do not count towards the ledger's size.
         if notice.snapshot().is_none() {
             self.bytes += notice.bytes().len();
         }

@@ -113,6 +113,8 @@ impl Terms {
         if self.from >= invitation.expires {
             return Err(FleetError::InvitationExpired { at: invitation.expires });
         }
+
+        // The holder of a token writes these terms, so none may be wider than the invitation.
         let narrower = |claimed: &Option<Vec<Service>>, limit: &Option<Vec<Service>>| match limit {
             Some(limit) => claimed.as_ref().is_some_and(|claimed| is_subset(claimed, limit)),
             None => true,
@@ -129,6 +131,7 @@ impl Terms {
         if let Some((what, _)) = checks.into_iter().find(|(_, passed)| !passed) {
             return Err(FleetError::Widened { what });
         }
+
         match (&self.name, &invitation.names) {
             (Some(name), Some(pattern)) if !pattern.matches(name) => {
                 Err(FleetError::NameNotAllowed { name: name.clone(), pattern: pattern.clone() })
@@ -245,16 +248,19 @@ impl Membership {
         let notice = Notice::parse(&invitation)?;
         let invitation = notice.as_invitation()?;
         terms.check(invitation)?;
+
         let counter = invitation.limit.filter(|_| counted == Some(true)).map(|limit| limit.counter);
         if invitation.confirmed().is_some_and(|member| member != terms.member || counter.is_none())
         {
             return Err(FleetError::Widened { what: "identity" });
         }
+
         match counter {
             Some(counter) => by_issuer.verify_agent(&counter).map(drop)?,
             None => by_issuer.verify(&invitation.key)?,
         }
         let certificate = by_member.verify_agent(&terms.member)?;
+
         let (node_id, counted) = (terms.member.node_id(), counter.is_some());
         Ok(Self(Arc::new(Parsed {
             node_id,

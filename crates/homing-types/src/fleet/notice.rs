@@ -275,6 +275,7 @@ impl Notice {
     pub fn parse(bytes: &[u8]) -> Result<Self, FleetError> {
         let (mut content, proof) = Content::open(bytes)?;
         content.read_newer()?;
+
         match &content.body {
             Body::Removal { members }
             | Body::Exclusion { members }
@@ -295,6 +296,7 @@ impl Notice {
             }
             _ => {}
         }
+
         let notice = Self { id: NoticeId::of(bytes), content: content.into(), bytes: bytes.into() };
         proof.verify(&notice.signer())?;
         Ok(notice)

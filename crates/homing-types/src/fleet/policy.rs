@@ -231,11 +231,14 @@ impl Policy {
         if service.is_for_all_trusted() {
             return Verdict::allow(Reason::BuiltIn);
         }
+
+        // What a membership allows comes before the rules, so that no rule can widen it.
         for (limit, reason) in [(from.uses, Reason::NotUsable), (to.offers, Reason::NotOffered)] {
             if limit.is_some_and(|list| !list.contains(service) && !services::has_wildcard(list)) {
                 return Verdict::deny(reason);
             }
         }
+
         let applies = |rule: &Rule| {
             (rule.covers(service) || port.is_some_and(|port| rule.covers_port(port)))
                 && self.selects(&rule.from, from)
@@ -248,6 +251,8 @@ impl Policy {
         };
         let matching = (1..).zip(&self.rules).filter(|(_, rule)| applies(rule));
         let verdict = limits::decide(matching, default);
+
+        // Raw IP packets would get around the limits that a rule sets for a single service.
         if verdict.allowed
             && service.as_str() == Service::TUN
             && let Some(number) = self.limiting_rule(from, to)

@@ -180,12 +180,14 @@ impl Token {
         for similar in more_relays.iter().flatten().take(RELAYS_MAX) {
             relays.push(similar.expand(relays.first()?)?);
         }
+
         let well_formed = relays.len() <= RELAYS_MAX
             && peers.len() + hosts.len() <= TOKEN_PEERS_MAX
             && stand_ins.len() <= TOKEN_STAND_INS_MAX
             && hosts.iter().all(|host| host.bytes().all(|byte| byte.is_ascii_graphic()))
             && relays.iter().all(RelayRef::is_well_formed)
             && peers.iter().all(|peer| peer.to_string().parse::<Ticket>().is_ok());
+
         let notices: Result<Vec<_>, _> = notices.iter().map(|bytes| Notice::parse(bytes)).collect();
         let notices = notices.ok()?;
         let ledger = Ledger::restore(notices.clone()).ok()?;

@@ -123,9 +123,12 @@ impl IpnsContent {
         if self.sequence > i64::MAX as u64 {
             return Err(IpnsError::Malformed("the sequence exceeds 2^63 - 1"));
         }
+
         let data = encode_data(&self, ttl, &marks);
         let v2 = key.sign(&[SIGNED_HEAD, &data].concat());
         let v1 = key.sign(&[&self.value, self.validity.as_bytes(), b"EOL"].concat());
+
+        // Older readers need the legacy fields, which repeat what `data` has.
         let entry = Entry {
             value: Some(&self.value),
             signature_v1: Some(&v1.0),
@@ -184,6 +187,7 @@ impl IpnsRecord {
         if bytes.len() > IPNS_BYTES_MAX {
             return Err(IpnsError::TooLong { len: bytes.len(), max: IPNS_BYTES_MAX });
         }
+
         let entry = Entry::parse(bytes)?;
         let full = |field: Option<&'_ [u8]>| field.is_some_and(|f| !f.is_empty());
         let (Some(signature), Some(data)) = (entry.signature_v2, entry.data) else {
@@ -197,6 +201,7 @@ impl IpnsRecord {
                 IpnsError::Unsigned
             });
         }
+
         if entry.public_key.is_some_and(|key| !key.is_empty() && key != name.key_bytes()) {
             return Err(IpnsError::Key);
         }
@@ -205,6 +210,8 @@ impl IpnsRecord {
         if !name.key().verifies(&[SIGNED_HEAD, data].concat(), &signature) {
             return Err(IpnsError::Signature { name: *name });
         }
+
+        // The data is decoded only once its signature is known to be good.
         let (content, ttl, marks) = decode_data(data)?;
         check_legacy(&entry, &content, ttl)?;
         parse_validity(&content.validity)?;
@@ -313,6 +320,7 @@ fn decode_data(data: &[u8]) -> Result<(IpnsContent, u64, Marks), IpnsError> {
     let shape = |_| SHAPE;
     let mut d = Decoder::new(data);
     let fields = d.map().map_err(shape)?.filter(|n| *n <= FIELDS_MAX).ok_or(SHAPE)?;
+
     let (mut ttl, mut value, mut sequence, mut validity, mut kind) = (None, None, None, None, None);
     let mut marks = Marks::default();
     for _ in 0..fields {
@@ -323,6 +331,8 @@ fn decode_data(data: &[u8]) -> Result<(IpnsContent, u64, Marks), IpnsError> {
             "Validity" => put_once(&mut validity, d.bytes().map_err(shape)?)?,
             "ValidityType" => put_once(&mut kind, d.u64().map_err(shape)?)?,
             LASTING if matches!(d.datatype(), Ok(Type::Bool)) => marks.lasting = d.bool().ok(),
+            // A trail that cannot be read is ignored like an unknown field, so a copy of the
+            // decoder tries it.
             TRAIL => {
                 marks.trail = d.clone().decode().ok();
                 skip(&mut d)?;
@@ -333,6 +343,7 @@ fn decode_data(data: &[u8]) -> Result<(IpnsContent, u64, Marks), IpnsError> {
     if d.position() != data.len() {
         return Err(SHAPE);
     }
+
     let (Some(ttl), Some(value), Some(sequence)) = (ttl, value, sequence) else {
         return Err(IpnsError::Malformed("its data lacks TTL, Value or Sequence"));
     };
@@ -342,6 +353,7 @@ fn decode_data(data: &[u8]) -> Result<(IpnsContent, u64, Marks), IpnsError> {
     if kind != VALIDITY_EOL {
         return Err(IpnsError::ValidityType(kind));
     }
+
     let validity = std::str::from_utf8(validity).map_err(|_| IpnsError::Validity)?.to_owned();
     let content =
         IpnsContent { value: value.to_vec(), sequence, validity, ttl: Duration::from_nanos(ttl) };

@@ -88,6 +88,7 @@ impl<'a> View<'a> {
         if self.is_stdio && !tools.is_empty() {
             return true;
         }
+
         let method = self.http.as_ref().map_or("POST", |(method, _)| *method);
         // Servers answer HEAD with their handler for GET.
         let is_method = |listed: &str| {
@@ -104,6 +105,8 @@ impl<'a> View<'a> {
             }
             None => true,
         };
+
+        // Bytes that were not read as HTTP could hold any request.
         let is_unread = self.http.is_none() && !self.is_stdio;
         is_unread || (admits(methods, is_method) && admits(paths, is_path))
     }

@@ -74,11 +74,13 @@ impl Ledger {
         key: &IdentityKey,
         horizon: Option<Wall>,
     ) -> Result<Vec<Notice>, FleetError> {
+        // Neither the horizon nor `listed_from` ever moves back: what was dropped cannot return.
         let horizon = horizon.unwrap_or_default().min(now).max(self.horizon);
         let listed = self.invitations().filter(|(_, invitation)| can_unlist(now, invitation));
         let dates: Vec<Wall> = listed.map(|(notice, _)| notice.issued()).collect();
         let listed_from = dates.iter().rev().nth(INVITATIONS_LISTED - 1).copied();
         let listed_from = listed_from.unwrap_or_default().max(self.listed_from);
+
         let is_kept = |(_, at): &(Subject, Wall)| *at >= horizon;
         // The first new snapshot replaces the emptiest one, so that snapshots fill up.
         let emptiest = self.snapshots().min_by_key(|snapshot| snapshot.len());
@@ -92,15 +94,19 @@ impl Ledger {
             let held = part.entry(subject).or_default();
             *held = at.max(*held);
         }
+
+        // A copy takes the new notices, so that a failure leaves this ledger as it was.
         let mut compacted = self.clone();
         let sign = |part| {
             compacted.sign(now, key, Body::Snapshot(Snapshot::new(part, horizon, listed_from)))
         };
         let mut notices: Vec<_> =
             parts.into_iter().chain([part]).map(sign).collect::<Result<_, _>>()?;
+
         // A node that knows only their older form drops these notices from before a snapshot.
-        let rules =
-            self.issuers().filter(|it| compacted.may_set_issuer(&key.public(), &it.invitation));
+        let rules = self
+            .issuers()
+            .filter(|issuer| compacted.may_set_issuer(&key.public(), &issuer.invitation));
         let rules: Vec<_> = rules.cloned().map(Body::Issuer).collect();
         for body in self.relay_history().into_iter().chain(rules) {
             match compacted.sign(now, key, body) {
@@ -110,6 +116,7 @@ impl Ledger {
                 Err(error) => return Err(error),
             }
         }
+
         *self = compacted;
         Ok(notices)
     }
@@ -248,9 +255,11 @@ impl Ledger {
         };
         let lost: BTreeSet<Subject> = marks.filter(is_lost).map(|(subject, _)| subject).collect();
         let revocations = lost.iter().filter(|subject| subject.is(Mark::Revoked)).count();
+
         let is_reopened = |(key, notices): &(_, &Vec<Notice>)| {
             !after.is_closed(key) && !notices.iter().all(|notice| after.is_replaced(notice))
         };
+
         let policy = |ledger: &Self| ledger.policy_notice().map(Notice::order);
         Losses {
             removals: lost.len() - revocations,

@@ -68,6 +68,7 @@ impl Policy {
     pub(in crate::fleet) fn check_limits(&self) -> Result<(), PolicyFault> {
         report(None, excess("rules", self.rules.len(), RULES_MAX))?;
         report(None, excess("tests", self.tests.len(), RULES_MAX))?;
+
         for (number, rule) in (1..).zip(&self.rules) {
             let lists = [&rule.tools, &rule.methods, &rule.paths];
             let mut texts = rule
@@ -82,6 +83,7 @@ impl Policy {
             };
             report(Some(PolicyPart::Rule(number)), problem)?;
         }
+
         for (part, selector) in self.selectors() {
             let problem = selector.items().iter().find_map(|item| match item {
                 Selector::List(_) => Some("a list cannot contain a list".to_owned()),
@@ -95,6 +97,7 @@ impl Policy {
             });
             report(Some(part), problem)?;
         }
+
         Ok(())
     }
 

@@ -107,11 +107,14 @@ pub(super) fn decide<'a>(
             partial.push((limits, verdict));
         }
     }
+
+    // No single request needs a look if all are denied, or if all are allowed without a limit.
     if !partial.iter().any(|(_, verdict)| verdict.allowed)
         && (!last.1.allowed || (partial.is_empty() && last.0.is_empty()))
     {
         return last.1;
     }
+
     partial.push(last);
     // Evidence is checked when a stream opens, so one requirement holds for all its requests.
     let requirement = partial.iter().find_map(|(_, verdict)| verdict.requirement.clone());
@@ -124,6 +127,7 @@ pub(super) fn decide<'a>(
         let whole = Clause::new(verdict.allowed && is_checked, &reason.short());
         Step { clause: Clause { filter, rate, ..whole }, reason }
     };
+
     let steps: Vec<_> = partial.into_iter().map(step).collect();
     let first = steps.iter().find(|step| step.clause.allows).expect("one of the rules allows");
     let allowed = Verdict::allow(first.reason.clone());

@@ -15,8 +15,14 @@ impl Policy {
     /// empty if the rule can decide some call. Positions start at 1.
     #[must_use]
     pub fn shadows_of(&self, number: usize) -> Vec<usize> {
-        let upto = self.rules.get(..number).filter(|_| number <= RULES_MAX);
+        if number > RULES_MAX {
+            return Vec::new();
+        }
+        let upto = self.rules.get(..number);
         let Some((rule, earlier)) = upto.and_then(<[Rule]>::split_last) else { return Vec::new() };
+
+        // Each kind of call is represented by the set of earlier rules that match it. An empty set
+        // means that this rule decides it.
         let covering = |covers: &dyn Fn(&Rule) -> bool| -> Rules {
             let found = earlier.iter().enumerate().filter(|(_, early)| covers(early));
             found.fold(0, |set, (index, _)| set | (1 << index))
@@ -34,6 +40,7 @@ impl Policy {
         if pairs.contains(&0) {
             return Vec::new();
         }
+
         let mut samples: BTreeSet<_> = rule.services.iter().flat_map(|s| self.samples(s)).collect();
         if rule.denies() && services::has_wildcard(&rule.services) && self.allows_sensitive(number)
         {
@@ -44,6 +51,8 @@ impl Policy {
         if calls.contains(&0) {
             return Vec::new();
         }
+
+        // The lowest bit of a set is the first rule that matches, which is the one that decides.
         let deciding = calls.iter().map(|set| set.trailing_zeros() as usize + 1);
         deciding.collect::<BTreeSet<_>>().into_iter().collect()
     }
