@@ -272,6 +272,8 @@ impl Home {
     pub fn lock(&self) -> Result<HomeLock, HomeError> {
         let path = self.pid();
         let failed = |source| HomeError::Directory { path: path.clone(), source };
+
+        // The file is not truncated, because it may hold the process ID of a running daemon.
         let file = OpenOptions::new()
             .read(true)
             .write(true)
@@ -280,6 +282,8 @@ impl Home {
             .mode(0o600)
             .open(&path)
             .map_err(failed)?;
+
+        // A command that only looks for the daemon holds the lock for an instant.
         let mut locked = Flock::lock(file, FlockArg::LockExclusiveNonblock);
         for _ in 0..LOCK_RETRIES {
             locked = locked.or_else(|(file, _)| {
@@ -287,6 +291,7 @@ impl Home {
                 Flock::lock(file, FlockArg::LockExclusiveNonblock)
             });
         }
+
         match locked {
             Ok(mut file) => {
                 write_pid(&mut file).map_err(failed)?;

@@ -35,9 +35,12 @@ pub(crate) fn decode(bytes: &[u8]) -> Option<Result<IdentityKey, KeyFormatError>
         return key.map(from_pkcs8);
     };
     let text = Zeroizing::new(text.into_owned());
+
+    // These begin the line of an OpenSSH public key, which is easily picked by mistake.
     if ["ssh-", "ecdsa-", "sk-"].iter().any(|kind| text.starts_with(kind)) {
         return Some(Err(KeyFormatError::Public));
     }
+
     // Pasted keys gain indentation, blank lines, CRLF and surrounding text.
     let lines = text.split(['\r', '\n']).map(str::trim).filter(|line| !line.is_empty());
     let mut lines: Vec<_> = lines.skip_while(|line| !line.starts_with("-----BEGIN ")).collect();
@@ -45,6 +48,7 @@ pub(crate) fn decode(bytes: &[u8]) -> Option<Result<IdentityKey, KeyFormatError>
         lines.truncate(end + 1);
     }
     let pem = Zeroizing::new(lines.join("\n"));
+
     Some(match lines.first()?.trim_matches('-') {
         "BEGIN OPENSSH PRIVATE KEY" => from_openssh(&pem),
         "BEGIN PRIVATE KEY" => from_pkcs8(SigningKey::from_pkcs8_pem(&pem)),

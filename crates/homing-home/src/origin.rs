@@ -24,13 +24,15 @@ impl Origin {
     pub fn of(home: &Home, now: Wall, is_key_new: bool, is_store_new: bool) -> Self {
         let metadata = std::fs::metadata(home.database()).ok();
         let born =
-            metadata.as_ref().and_then(|it| it.created().ok()?.duration_since(UNIX_EPOCH).ok());
+            metadata.as_ref().and_then(|file| file.created().ok()?.duration_since(UNIX_EPOCH).ok());
         let born = Wall(0).after(born.unwrap_or_default());
         // A copy differs in these.
-        let file = json!([metadata.map(|it| it.ino()), born.0]);
+        let file = json!([metadata.map(|file| file.ino()), born.0]);
+
         let path = home.dir().join("origin.json");
-        let noted =
-            std::fs::read(&path).ok().and_then(|it| serde_json::from_slice::<Value>(&it).ok());
+        let noted = std::fs::read(&path)
+            .ok()
+            .and_then(|bytes| serde_json::from_slice::<Value>(&bytes).ok());
         let marks = Marks::in_home(home);
         let origin = match noted {
             Some(noted) if noted["file"] == file && !is_store_new && !marks.has_earlier() => {
@@ -42,6 +44,7 @@ impl Origin {
             None if !is_store_new => Self { since: born, is_first: is_key_new },
             _ => Self { since: now, is_first: is_key_new },
         };
+
         let note = json!({"file": file, "since_ms": origin.since.0, "first": is_key_new});
         // A daemon must start on a full disk. Its next start tries again.
         if homing_os::disk::replace_file(&path, note.to_string().as_bytes()).is_ok() {

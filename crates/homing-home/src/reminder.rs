@@ -83,12 +83,14 @@ fn due_in(home: &Home, role: &str) -> Vec<String> {
     if home.is_temporary() {
         return Vec::new();
     }
+
     let mark = fs::read_to_string(home.backup_mark()).ok();
     let covered: Vec<_> = mark.iter().flat_map(|mark| mark.lines()).collect();
     let is_due = |path: PathBuf| {
         let bytes = path.is_file().then(|| fs::read(path).map(Zeroizing::new).ok()).flatten();
         bytes.is_some_and(|bytes| !covered.contains(&backup::fingerprint(&bytes).as_str()))
     };
+
     let identity = home.identity();
     let is_elsewhere = identity.parent() != Some(home.dir()) || identity.is_symlink();
     // The root can issue a working key again, so only an outdated backup of one is worth a word.
@@ -99,6 +101,7 @@ fn due_in(home: &Home, role: &str) -> Vec<String> {
         })
     };
     let is_exempt = is_elsewhere || mark.as_deref() == Some("") || is_replaceable();
+
     let mut paths = vec![CERTIFICATE.to_owned()];
     let fleets = fs::read_dir(home.dir().join("fleets")).into_iter().flatten().flatten();
     let names = fleets.filter_map(|entry| entry.file_name().into_string().ok());
@@ -109,6 +112,7 @@ fn due_in(home: &Home, role: &str) -> Vec<String> {
     if !is_exempt && is_due(identity) {
         paths.insert(0, IDENTITY.to_owned());
     }
+
     let relays = covered.iter().copied().filter(|line| line.starts_with(NEW_RELAY));
     paths.iter().filter_map(|path| label(role, path)).chain(relays.map(str::to_owned)).collect()
 }

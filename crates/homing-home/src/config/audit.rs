@@ -78,12 +78,14 @@ impl Layers {
         if keepers.len() > KEEPERS_MAX {
             return Err(self.refuse(KEEPERS, format!("at most {KEEPERS_MAX} keepers are allowed")));
         }
+
         let bytes = |name| self.number(name, 1 << 16, 1 << 50);
         let quota = Quota {
             bytes_per_agent: bytes("audit.keep_bytes_per_agent")?,
             bytes_max: bytes("audit.keep_bytes_max")?,
         };
         let (place, keep) = (self.maybe("audit.place", place)?, self.bool("audit.keep"));
+
         let listed = self.list(WITNESSES, witness)?;
         if listed.len() > EXTERNAL_WITNESSES_MAX {
             let why = format!("at most {EXTERNAL_WITNESSES_MAX} witnesses are supported");
@@ -97,6 +99,7 @@ impl Layers {
                 Witness::External(url, key) => external_witnesses.push((url, key)),
             }
         }
+
         Ok(AuditSettings {
             enabled: self.bool("audit.enabled"),
             bytes_max: self.number("audit.bytes_max", 1 << 20, 1 << 50)?,

@@ -306,16 +306,20 @@ fn scan(text: &str) -> Vec<Piece> {
             in_word = false;
             continue;
         }
+
         piece.text.push(c);
         if is_plain && c.is_ascii_whitespace() {
             in_word = false;
             continue;
         }
+
+        // A quote begins a word too, so that `''` is an empty argument.
         if !std::mem::replace(&mut in_word, true) {
             piece.words.push(String::new());
         }
         let word = piece.words.last_mut().expect("a word has begun");
         if take(&mut is_escaped) {
+            // Within double quotes, a backslash escapes only a quote or another backslash.
             word.extend((quote.is_some() && c != '"' && c != '\\').then_some('\\'));
             word.push(c);
             continue;
@@ -327,6 +331,7 @@ fn scan(text: &str) -> Vec<Piece> {
             _ => word.push(c),
         }
     }
+
     pieces.push(Piece { is_open: quote.is_some() || is_escaped, ..piece });
     pieces.retain(|piece| !piece.words.is_empty());
     pieces

@@ -49,6 +49,7 @@ impl Layers {
                 "it needs audit.anchor.kind = evm".to_owned(),
             ),
         ];
+
         let broken = rules.into_iter().filter(|(_, applies, _)| *applies);
         broken
             .map(|(key, _, why)| self.refuse(key, why))

@@ -214,6 +214,7 @@ impl Key {
         if let Some(value) = from_shell(self.name, text) {
             return Some(value);
         }
+
         match self.kind {
             Kind::Text => Some(Value::Text(text.to_owned())),
             Kind::Bool => match text.to_ascii_lowercase().as_str() {

@@ -90,6 +90,7 @@ impl ServiceArgs {
         } else if self.cwd.is_some() {
             return Err(ApiError::new(Code::Usage, "--cwd needs a command").hint("omit --cwd"));
         }
+
         let options = ServiceOptions {
             mode: self.mode(),
             keep_host: self.keep_host,
@@ -115,6 +116,7 @@ impl ServiceArgs {
             added_to_import: Vec::new(),
             exclude: self.exclude.clone(),
         };
+
         let require = self.require.for_request()?;
         let plain = ExposeRequest::new(target, name);
         Ok(ExposeRequest { options, protocol: self.protocol, require, ..plain })

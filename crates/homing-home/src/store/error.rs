@@ -126,6 +126,7 @@ impl From<&StoreError> for ApiError {
             let (code, step) = remedy(fault);
             return problem(code).why(fault.to_string()).hint(format!("{step}, then try again"));
         }
+
         match error {
             StoreError::Sqlite { path, source } => {
                 let loss = if path.ends_with("registry.db") {

@@ -25,6 +25,7 @@ pub(super) fn contents(
     let mut damaged = 0;
     let mut contents = Contents::default();
     let stored = &mut contents.stored;
+
     for record in rows(connection, "SELECT record FROM agents", &mut damaged, record_of)? {
         if record.node_id() == owner {
             stored.own_record = Some(record);
@@ -32,11 +33,13 @@ pub(super) fn contents(
             stored.records.push(record);
         }
     }
+
     let sql = "SELECT statement FROM statements";
     stored.statements = rows(connection, sql, &mut damaged, statement_of)?;
     let sql = "SELECT name, node_id FROM aliases";
     stored.aliases = rows(connection, sql, &mut damaged, named)?;
     stored.pins = rows(connection, "SELECT name, node_id FROM pins", &mut damaged, named)?;
+
     let sql = "SELECT node_id, direct FROM last_addresses";
     stored.last_addresses = rows(connection, sql, &mut damaged, |row| {
         let text: String = row.get(1).ok()?;
@@ -46,6 +49,7 @@ pub(super) fn contents(
     stored.last_seen = rows(connection, sql, &mut damaged, |row| {
         Some((id_of(row, 0)?, Wall(number_of(row, 1)?)))
     })?;
+
     let sql = "SELECT node_id, instance, direct, relay FROM dht_contacts ORDER BY place";
     stored.dht_contacts = rows(connection, sql, &mut damaged, contact_of)?;
     let sql = &format!("SELECT record, local FROM gossip_entries LIMIT {}", STARTUP_ROWS_MAX);
@@ -53,11 +57,13 @@ pub(super) fn contents(
         Some((record_of(row)?, row.get::<_, bool>(1).ok()?))
     })?;
     stored.gossip = gossip.into_iter().filter(|(record, _)| record.expires > now.wall).collect();
+
     stored.share_offers = shares::load(connection, &mut damaged)?;
     stored.messages = messages::load(connection, &mut damaged)?;
     stored.references = references::load(connection, &mut damaged)?;
     (stored.heads, stored.forks) = witness::load(connection, &mut damaged)?;
     stored.fleets = fleets::load(connection, &mut damaged)?;
+
     contents.last_port = schema::meta(connection, "last_port")?.and_then(|p| p.parse().ok());
     contents.damaged_rows = damaged;
     Ok(contents)

@@ -36,6 +36,7 @@ pub(super) fn write(t: &Transaction<'_>, write: &MessageWrite) -> rusqlite::Resu
     let forget = |table: &str, number: u64| {
         run(t, &format!("DELETE FROM {table} WHERE number = ?1"), params![signed(number)])
     };
+
     match write {
         MessageWrite::Outgoing(message) => put_outgoing(t, message),
         MessageWrite::ForgetOutgoing(number) => {
@@ -83,6 +84,7 @@ fn put_outgoing(t: &Transaction<'_>, message: &Outgoing) -> rusqlite::Result<()>
             set_meta(t, &key, &format!("{id} failed {why} {bytes}"))?
         }
     }
+
     let source = message.source.as_ref();
     run(
         t,
