@@ -54,18 +54,23 @@ impl Inclusion {
                 .why("no call has had this ID, or it was dropped or is no longer kept")
                 .hint(format!("{HOMING} calls"))
         })?;
+
         let batches = files::batches(home).map_err(failed)?;
         let Some(last) = batches.into_iter().find(|last| *last >= id) else { return Ok(None) };
         let saved = std::fs::read(files::batch(home, last)).map_err(failed)?;
         let batch: Batch = serde_json::from_slice(&saved).map_err(|_| changed(id))?;
         let at = batch.parts.iter().position(|part| (part.first..=part.last).contains(&id));
         let Some(at) = at else { return Ok(None) };
+
+        // The leaves are computed from the files as they are, which may have changed since the
+        // batch was sealed.
         let part = &batch.parts[at];
         let (ids, leaves) = part.leaves(home).map_err(failed)?;
         let index = ids.iter().position(|found| *found == id);
         let index = index.filter(|_| batch::root(&leaves) == part.root);
         let mut path = batch::path(&leaves, index.ok_or_else(|| changed(id))?);
         path.extend(batch::path(&batch.roots(), at));
+
         let (fact, sealed) = (batch.fact(), Wall(batch.sealed_ms));
         Ok(Some(Self { fact, sealed, record, salt: part.salt(id), path }))
     }

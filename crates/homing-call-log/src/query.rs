@@ -45,6 +45,7 @@ impl Filter {
             let message = format!("the limit must be between 1 and {QUERY_CALLS_MAX}");
             return Err(ApiError::new(Code::Usage, message));
         }
+
         let (mut groups, mut tag) = (Vec::new(), None);
         let mut outcomes = if query.denied { vec!["denied", "limited"] } else { Vec::new() };
         outcomes.extend(query.failed.then_some("failed"));
@@ -54,12 +55,14 @@ impl Filter {
         groups.extend(query.tool.iter().map(|tool| match tool.strip_suffix('*') {
             Some(start) => {
                 let whole = format!("\"tool\":{}", quoted(start));
+                // Without its closing quote, the text matches every name that starts this way.
                 vec![finder(&whole[..whole.len() - 1])]
             }
             None => vec![member("tool", tool)],
         }));
         groups.extend(query.service.iter().map(|service| vec![member("service", service)]));
         groups.extend(query.direction.map(|side| vec![member("direction", side.label())]));
+
         if let Some(peer) = query.peer.as_deref().map(|peer| peer.trim().to_ascii_lowercase()) {
             match peer.strip_prefix("tag:") {
                 // The records do not say in which fleet a peer had a tag.
@@ -67,6 +70,7 @@ impl Filter {
                 None => groups.push(spellings(&peer, resolved)),
             }
         }
+
         Ok(Self {
             groups,
             tag,

@@ -75,10 +75,13 @@ impl Store {
         let saved = std::fs::read(files::state(home)).unwrap_or_default();
         let mut state: State = serde_json::from_slice(&saved).unwrap_or_default();
         let started = Wall(state.time_ms).after(clock::wall().since(Wall(state.wall_ms)));
+
         let mut segments = VecDeque::from(files::segments(home).unwrap_or_default());
         for segment in &mut segments {
             segment.begun = segment.begun.min(started);
         }
+
+        // The scan starts at the newest call, so it can stop at once.
         let mut last_id = 0;
         let _ = files::scan(home, u64::MAX, &mut |id, _| {
             last_id = id;
@@ -86,6 +89,7 @@ impl Store {
         });
         let has_active = files::active(home).metadata().is_ok_and(|file| file.len() > 0);
         state.begun_ms = has_active.then(|| state.begun_ms.unwrap_or(started.0));
+
         let mut store = Self {
             home: home.to_owned(),
             config,
@@ -103,14 +107,19 @@ impl Store {
             state,
             segments,
         };
+
         if has_active {
             // The first write tries again, and reports the error.
             let _ = store.open_active();
         }
+
+        // What the previous run left unsealed is due at once.
         let is_unsealed = last_id > store.state.hashed || !store.state.parts.is_empty();
         store.seal_due = is_unsealed.then_some(started);
+
         // The limits may have been lowered.
         let _ = store.prune();
+
         store
     }
 
@@ -240,11 +249,15 @@ impl Store {
         if lines.is_empty() {
             return Ok(());
         }
+
         let now = self.now();
         if now >= self.space_check_due {
             disk::check_space(&self.home, lines.len() as u64).map_err(io::Error::other)?;
             self.space_check_due = now.after(SPACE_CHECK_INTERVAL);
         }
+
+        // IDs are reserved on disk before they are written, so that none is used again after a loss
+        // of power. If that fails, the state in memory must not claim otherwise.
         if last >= self.state.reserved || self.state.begun_ms.is_none() {
             let before = (self.state.reserved, self.state.begun_ms);
             self.state.reserved = self.next_id.saturating_add(IDS_RESERVED);
@@ -254,11 +267,14 @@ impl Store {
                 return Err(error);
             }
         }
+
+        // A failed write may leave half a line, which would run into the next one.
         let (mut file, inode) = self.take_active()?;
         if let Err(error) = file.write_all(lines) {
             let _ = file.set_len(self.length);
             return Err(error);
         }
+
         self.active = Some((file, inode));
         self.length += lines.len() as u64;
         self.appended += count;
