@@ -43,10 +43,14 @@ pub fn releasing_runtime(mut builder: Builder) -> std::io::Result<Runtime> {
     let runtime = builder.on_thread_park(release).build()?;
     let metrics = runtime.metrics();
     let workers = metrics.num_workers();
+
     runtime.spawn(async move {
         let (mut accounted, mut rounds) = (Duration::ZERO, ROUNDS);
         loop {
+            // A round of releases sleeps for the other half of the period below.
             tokio::time::sleep(if rounds > 0 { RELEASE_PERIOD / 2 } else { RELEASE_PERIOD }).await;
+
+            // Releasing wakes every worker, so an idle daemon does it only after new work.
             let work: Duration = (0..workers).map(|n| metrics.worker_total_busy_duration(n)).sum();
             if work >= accounted + WORK_MIN {
                 (accounted, rounds) = (work, ROUNDS);
@@ -54,10 +58,13 @@ pub fn releasing_runtime(mut builder: Builder) -> std::io::Result<Runtime> {
             if rounds == 0 {
                 continue;
             }
+
+            // A worker releases its memory when it next parks, once in each period.
             rounds -= 1;
             RELEASES.store(0, Ordering::Relaxed);
             PERIOD.fetch_add(1, Ordering::Relaxed);
             tokio::time::sleep(RELEASE_PERIOD / 2).await;
+
             // An idle runtime uses the same worker every time, and the others would never wake.
             if RELEASES.load(Ordering::Relaxed) < workers {
                 // Waking them does not count as work; a sleep may take longer than asked.
@@ -68,6 +75,7 @@ pub fn releasing_runtime(mut builder: Builder) -> std::io::Result<Runtime> {
             }
         }
     });
+
     Ok(runtime)
 }
 
