@@ -79,6 +79,7 @@ pub async fn deliver(socket: &mut TcpStream) {
     let mut buffer = vec![0; DISCARD_BYTES];
     let mut discarded = 0;
     let mut has_input = true;
+
     loop {
         tokio::select! {
             biased;
@@ -90,6 +91,7 @@ pub async fn deliver(socket: &mut TcpStream) {
                 continue;
             }
         }
+
         // A socket that has been reset has no peer.
         let Ok(remote) = socket.peer_addr() else { return };
         match socket.local_addr().ok().and_then(|local| sockets::unacknowledged(local, remote)) {
