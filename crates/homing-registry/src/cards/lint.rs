@@ -205,17 +205,20 @@ impl Lint {
     fn urls(&mut self, card: &Card, list: &str) {
         let old = card.dialect() == Dialect::V03;
         for (i, interface) in card.interfaces().iter().enumerate() {
+            // In A2A 0.3 the first interface is the card's own `url`, and the list has the others.
             let pointer = match (old, i) {
                 (true, 0) => "/url".to_owned(),
                 (true, i) => format!("/{list}/{}/url", i - 1),
                 (false, i) => format!("/{list}/{i}/url"),
             };
+
             // Custom bindings are identified by a URI.
             let binding = interface.binding;
             if !["JSONRPC", "GRPC", "HTTP+JSON"].contains(&binding) && !binding.contains(':') {
                 let message = format!("the binding {binding:?} is not JSONRPC, GRPC or HTTP+JSON");
                 self.warn(pointer.trim_end_matches("/url"), &message);
             }
+
             match interface.address() {
                 Err(error) => self.error(&pointer, &format!("not an absolute URL: {error}")),
                 Ok(url) if !url.username().is_empty() || url.password().is_some() => {
@@ -235,6 +238,7 @@ impl Lint {
                 Ok(_) => {}
             }
         }
+
         if card.interfaces().is_empty() {
             self.warn(&format!("/{list}"), "A2A requires at least one interface");
         }

@@ -156,15 +156,20 @@ fn check_one(signature: &Value, payloads: &[Vec<u8>], keys: &Keys) -> Verdict {
         Ok(header) => header,
         Err(why) => return invalid(why),
     };
+
+    // Extensions can change what a signature means, so they cannot be ignored (RFC 7515 §4.1.11).
     if header.contains_key("crit") || header.contains_key("b64") {
         return invalid("it requires unsupported extensions (crit, b64)");
     }
+
+    // Both supported algorithms make 64 bytes. Another length may be valid in one that we lack.
     let Ok(bytes) = BASE64URL_NOPAD.decode(text_of(parts, "signature").as_bytes()) else {
         return invalid("signature is not base64url");
     };
     let Ok(bytes) = <[u8; 64]>::try_from(bytes) else {
         return unknown(&header, "unsupported algorithm: the signature is not 64 bytes long");
     };
+
     let certificate = match certificate_of(&header) {
         Ok(certificate) => certificate,
         Err(why) => return invalid(why),
@@ -176,6 +181,8 @@ fn check_one(signature: &Value, payloads: &[Vec<u8>], keys: &Keys) -> Verdict {
     if matches!(by, Signer::Identity(_)) && Generation::of(certificate.as_ref()) < keys.epoch {
         return invalid("its key was reported stolen; the agent must publish the card again");
     }
+
+    // The signer chooses `alg`, so it counts only if it fits the key.
     let good = match (text_of(&header, "alg"), &key) {
         ("EdDSA" | "Ed25519", VerifyingKey::Ed25519(key)) => {
             let signature = Signature(bytes);
@@ -257,26 +264,31 @@ pub fn sign(card: &Card, key: &IdentityKey) -> Result<Card, CardError> {
         header[CERTIFICATE] = BASE64URL_NOPAD.encode(certificate.bytes()).into();
     }
     let protected = BASE64URL_NOPAD.encode(&canonical::jcs(&header));
+
     let mut payloads = vec![canonical::payload(card)];
     // The official SDKs drop empty values that the specification keeps, so they need their own signature.
     if canonical::unknown_fields(card).is_empty() {
         payloads.push(canonical::sdk_payload(card));
         payloads.dedup();
     }
+
+    // An earlier signature may name this identity by a certificate's root, its key or its node ID.
     let node_id = key.node_id().to_string();
     let is_ours = |s: &Value| {
         let header = header_of(s.get("protected").and_then(Value::as_str).unwrap_or_default());
         header.is_ok_and(|h| {
             let kid = text_of(&h, "kid");
-            let root = certificate_of(&h).ok().flatten().map(|it| it.root());
+            let root = certificate_of(&h).ok().flatten().map(|certificate| certificate.root());
             root.or_else(|| did_key::decode(kid)) == Some(key.public()) || kid == node_id
         })
     };
+
     let ours = payloads.iter().map(|payload| {
         let signature = jws::sign(key, &protected, payload).expect("the header is base64url");
         json!({ "protected": protected, "signature": BASE64URL_NOPAD.encode(&signature.0) })
     });
     let list = ours.chain(card.signatures().iter().filter(|s| !is_ours(s)).cloned()).collect();
+
     let mut fields = card.fields().clone();
     fields.insert("signatures".to_owned(), Value::Array(list));
     let mut text = serde_json::to_string_pretty(&fields).expect("JSON values serialise");

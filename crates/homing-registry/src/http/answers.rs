@@ -48,10 +48,14 @@ pub(super) struct RenderedEntity {
 
 impl RenderedEntity {
     pub(super) fn of(entity: &Entity, now: Now, view: &EntityView) -> Self {
+        // The object is left open, so that each response can add its own fields.
         let mut json = serde_json::to_vec(view).expect("plain values serialise");
         json.pop();
+
         let hex = |bytes: &[u8]| data_encoding::HEXLOWER.encode(&Sha256::digest(bytes)[..16]);
         let etag = |text: String| HeaderValue::try_from(text).expect("hexadecimal digits");
+
+        // A status also changes with time alone, and no write drops the entry then.
         let record = &entity.record;
         let silent =
             entity.heartbeat.map_or(Wall(u64::MAX), |at| Wall(at.0 + HEARTBEAT_LIFE_MS + 1));
@@ -64,12 +68,14 @@ impl RenderedEntity {
             Status::Inactive => record.expires,
             Status::Expired | Status::Withdrawn => Wall(u64::MAX),
         };
+
         // A lookup that misses the cache keeps the entity among those that are refreshed.
         let is_from_network = entity.source != Source::Registered;
         let valid_until = match is_from_network {
             true => valid_until.min(Wall(now.wall.0 + NETWORK_CACHE_MS)),
             false => valid_until,
         };
+
         Self {
             node_id: record.node_id(),
             is_from_network,

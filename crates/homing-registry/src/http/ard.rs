@@ -298,6 +298,8 @@ impl ArdSearch {
             federated: self.federation == ArdFederation::Auto,
             ..SearchBody::default()
         };
+
+        // Several values for one field are alternatives.
         for (field, values) in &self.query.filter {
             let values = values.list();
             match (field.as_str(), values.len()) {
@@ -317,6 +319,7 @@ impl ArdSearch {
                 }
             }
         }
+
         Ok(body)
     }
 }
@@ -353,12 +356,14 @@ pub(super) async fn search(
     let asked: ArdSearch = request::json(&headers, body, SEARCH_BYTES_MAX, time).await?;
     let limit = request::page_limit(asked.page_size, 10, PAGE_MAX)?;
     let skip = offset(asked.page_token.as_deref())?;
+
     let body = asked.body(limit, skip)?;
     let query = body.query()?;
     let found = match body.federated {
         true => federation::search(&app, &body, federation::Hits::Kept).await?,
         false => search::search_local(&app, &body, &query).await?,
     };
+
     let public = &app.settings.public_url;
     let results = found.hits.iter().map(|hit| ArdResult {
         entry: entry(&app, &hit.entity),
@@ -369,6 +374,9 @@ pub(super) async fn search(
             node_id => format!("urn:homing:node:{node_id}"),
         },
     });
+
+    // Some conditions are checked only here, so the next page begins after the hits that were
+    // examined, not after those that were returned.
     let filter = &asked.query.filter;
     let mut examined = 0;
     let results = results
@@ -378,6 +386,7 @@ pub(super) async fn search(
         .collect();
     let read = found.hits.len() as u32;
     let more = (examined < read || read == query.limit) && skip + examined <= 10_000;
+
     let refer = asked.federation == ArdFederation::Referrals;
     let referrals = app.settings.peers.iter().filter(|_| refer).map(|url| ArdReferral {
         identifier: format!("urn:air:{}:registry:search", url.host_str().unwrap_or("homing")),
@@ -385,6 +394,7 @@ pub(super) async fn search(
         kind: REGISTRY_TYPE,
         url: format!("{}/search", url.as_str().trim_end_matches('/')),
     });
+
     let page_token = more.then(|| token(skip + examined));
     Ok(uncached(&ArdResults { results, referrals: referrals.collect(), page_token }))
 }
@@ -455,13 +465,17 @@ fn apply_filter(text: &str, browse: &mut Browse) -> Outcome<Vec<(String, Vec<Str
         Problem::usage("invalid filter syntax")
             .hint("write up to 20 terms as field = 'value', joined by AND")
     })?;
+
     let mut unindexed = Vec::new();
     for ard_filter::Term { field, operator, value } in terms {
         let words = || request::words(Some(value));
+
+        // Storage takes an inclusive minimum, so a strict comparison begins a millisecond later.
         let min_ms = || {
             request::timestamp(field, value)
                 .map(|at| at.0.saturating_add((operator != ">=").into()))
         };
+
         match (field, operator) {
             ("createdAfter", _) => browse.created_min_ms = browse.created_min_ms.max(min_ms()?),
             ("updatedAfter", _) => browse.updated_min_ms = browse.updated_min_ms.max(min_ms()?),
@@ -479,5 +493,6 @@ fn apply_filter(text: &str, browse: &mut Browse) -> Outcome<Vec<(String, Vec<Str
             }
         }
     }
+
     Ok(unindexed)
 }

@@ -73,6 +73,7 @@ pub(super) async fn fetch_and_store(app: &App, record: &Record) -> Outcome<Store
             .hint("the agent must publish a card first")
             .into());
     };
+
     let Ok(_slot) = app.outside.try_acquire() else {
         return Err(Problem::busy("too many cards are being fetched").into());
     };
@@ -87,6 +88,7 @@ pub(super) async fn fetch_and_store(app: &App, record: &Record) -> Outcome<Store
         }
         Err(why) => return Err(unavailable(&named.url, why.to_string())),
     };
+
     let card = describe::stored(fetched.bytes.to_vec(), clock::now());
     if card.sha256 != named.sha256 {
         return Err(unavailable(
@@ -94,6 +96,7 @@ pub(super) async fn fetch_and_store(app: &App, record: &Record) -> Outcome<Store
             "the downloaded card does not match the signed digest",
         ));
     }
+
     store(app, record, card).await
 }
 

@@ -37,6 +37,7 @@ pub(super) async fn follow(registry: Weak<Shared>) {
 }
 
 async fn catch_up(app: &Shared, position: &mut Option<u64>) {
+    // The first round only finds the end of the log, from which the later ones follow it.
     let Some(mut at) = *position else {
         if let Ok(totals) = app.storage.totals(clock::now()).await {
             app.events.begin(totals.changes);
@@ -44,6 +45,7 @@ async fn catch_up(app: &Shared, position: &mut Option<u64>) {
         }
         return;
     };
+
     loop {
         let changes = match app.storage.changes(at, BATCH).await {
             Ok(changes) => changes,
@@ -55,6 +57,8 @@ async fn catch_up(app: &Shared, position: &mut Option<u64>) {
         if changes.is_empty() {
             return;
         }
+
+        // Forget before telling subscribers, so that one who reacts does not read the old answer.
         for change in &changes {
             app.answers.forget(&change.node_id, change.name.as_ref());
             at = change.number;

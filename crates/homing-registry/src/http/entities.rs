@@ -84,6 +84,7 @@ pub(super) fn accepted_card(now: Now, record: &Record, bytes: Vec<u8>) -> Outcom
         )
         .into());
     };
+
     let card = describe::stored(bytes, now);
     if card.sha256 != named.sha256 {
         let hex = |digest: &[u8; 32]| data_encoding::HEXLOWER.encode(digest);
@@ -96,6 +97,7 @@ pub(super) fn accepted_card(now: Now, record: &Record, bytes: Vec<u8>) -> Outcom
             .hint("send the card's bytes exactly as they were hashed")
             .into());
     }
+
     match crate::cards::Card::parse(&card.bytes) {
         Ok(parsed) if signature::predates(&parsed, record.public_key, record.epoch()) => {
             Err(Problem::new(Code::SignatureInvalid, "the card was signed by a stolen key")
@@ -171,19 +173,23 @@ fn matches_path(text: &str, record: &Record) -> Outcome<()> {
 async fn keep(app: &Reader, now: Now, incoming: Incoming) -> Outcome {
     let Incoming { record, card } = incoming;
     let id = record.node_id();
+
+    // The limit is only checked here. It is charged below, once storage has taken the record.
     if let Some(limiter) = &app.per_key
         && let Err(ms) = limiter.check(id, 1, now.mono)
         && !has_later_key(app, &record).await?
     {
         return Err(too_many("updates for this identity", ms));
     }
+
     let earlier = app.storage.entity(&id).await?;
     let has_card = card.is_some();
     let card = card.or_else(|| describe::kept_card(&record, earlier.as_ref()));
     let listing =
         describe::checked_listing(app, now, &record, card.as_ref(), earlier.as_ref()).await?;
     // Without a card, storage keeps the listing, and need not write the card again.
-    let card = card.filter(|_| has_card || earlier.is_some_and(|it| it.listing != listing));
+    let card = card.filter(|_| has_card || earlier.is_some_and(|old| old.listing != listing));
+
     let source = Source::Registered;
     let registration = Registration { record: record.clone(), listing, card, source };
     let put = app.storage.put(now, registration).await?;
@@ -206,10 +212,14 @@ async fn keep(app: &Reader, now: Now, incoming: Incoming) -> Outcome {
                 .into());
         }
     };
+
     // Replays do not count against the signer's rate limit.
-    if let Some(limiter) = app.per_key.as_ref().filter(|_| put != Put::Same) {
+    if let Some(limiter) = &app.per_key
+        && put != Put::Same
+    {
         let _ = limiter.take(id, 1, now.mono);
     }
+
     // Repeats count too: the first attempt may have been committed without confirmation.
     propagate(app, record.clone(), has_card).await;
     answer(app, record, status).await
@@ -298,6 +308,8 @@ pub(super) fn wants_raw(headers: &HeaderMap) -> Outcome<bool> {
 pub(super) fn found_response(found: &Found, raw: bool, headers: &HeaderMap) -> Response {
     let answer = &found.answer;
     let now = clock::now().wall;
+
+    // The JSON and the raw record are two representations, so each has a tag of its own.
     let etag = if raw { &answer.record_etag } else { &answer.json_etag };
     let unchanged = etag.to_str().is_ok_and(|etag| request::none_match(headers, etag));
     let mut response = if unchanged {
@@ -307,7 +319,9 @@ pub(super) fn found_response(found: &Found, raw: bool, headers: &HeaderMap) -> R
     } else {
         Bytes::from(found_json(found, now)).into_response()
     };
+
     let media = if raw { COSE } else { "application/json" };
+    // No client may cache the answer beyond the record's expiry.
     let fresh = (answer.expires.since(now).as_secs()).min(FRESH_SECONDS);
     let out = response.headers_mut();
     if !unchanged {
@@ -320,6 +334,7 @@ pub(super) fn found_response(found: &Found, raw: bool, headers: &HeaderMap) -> R
     if let Ok(value) = HeaderValue::try_from(server_timing(found)) {
         out.insert(SERVER_TIMING, value);
     }
+
     response
 }
 

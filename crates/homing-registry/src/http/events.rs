@@ -156,6 +156,7 @@ pub(super) async fn stream(
     Params(params): Params<EventParams>,
     headers: HeaderMap,
 ) -> Outcome {
+    // A client that reconnects repeats its first URL, so the header is newer than `after`.
     let asked = match headers.get("last-event-id") {
         None => params.after,
         Some(value) => {
@@ -164,11 +165,14 @@ pub(super) async fn stream(
             Some(number.ok_or_else(invalid)?)
         }
     };
+
     if app.events.is_stopping() {
         return Err(Problem::busy("it is shutting down").into());
     }
     let place = Arc::clone(&app.subscribers).try_acquire_owned();
     let place = place.map_err(|_| Problem::busy("too many open event streams"))?;
+
+    // Subscribe before reading the end of the log, so that no change falls in between.
     let newest = app.events.newest.subscribe();
     let last = app.storage.totals(clock::now()).await?.changes;
     let (mut at, mut queue) = (asked.unwrap_or(last), VecDeque::new());
@@ -177,6 +181,7 @@ pub(super) async fn stream(
         queue.push_back(Event::default().event("gap").id(last.to_string()).data(data));
         at = last;
     }
+
     let stopping = app.events.stopping.subscribe();
     let (app, audience) = (App::clone(&app), app.audience);
     let state = Stream { app, audience, at, newest, stopping, queue, _place: place };
@@ -184,6 +189,7 @@ pub(super) async fn stream(
         let event = state.next().await?;
         Some((Ok::<_, !>(event), state))
     });
+
     let keep_alive = KeepAlive::new().interval(KEEP_ALIVE).text("still here");
     // Without this, the client would see no data for 15 s.
     let hello = futures_util::stream::once(async { Ok(Event::default().comment("following")) });

@@ -113,18 +113,23 @@ pub(super) async fn search(app: &Reader, body: &SearchBody, fate: Hits) -> Outco
             .into());
         }
     };
+
+    // The offset applies to the merged ranking, so every source is read from its first hit.
     let wanted = query.limit.saturating_add(query.offset).min(HITS_MAX);
     let whole = Query { limit: wanted, offset: 0, ..query.clone() };
+
     let peers = peers(app).await;
     let mut missing = app.missing_cards().await?;
     if peers.is_empty() {
         return Ok(search::search_local(app, body, &query).await?.without_cards(&missing));
     }
+
     // Peers cannot filter by alternatives, so fetch a full page and filter it here.
     let has_alternatives = !body.any_tag.is_empty() || !body.any_skill.is_empty();
     let wanted = if has_alternatives { HITS_MAX } else { wanted };
     let mut asked: FuturesUnordered<_> =
         peers.iter().map(|peer| one(app, peer, body, wanted, timeout)).collect();
+
     let mut local = search::search_local(app, body, &whole).await?;
     let now = clock::now();
     let mut merged: HashMap<NodeId, (Record, HitView)> = HashMap::new();
@@ -132,18 +137,21 @@ pub(super) async fn search(app: &Reader, body: &SearchBody, fate: Hits) -> Outco
         let Some(record) = own_record(&hit) else { continue };
         merged.insert(record.node_id(), (record, hit));
     }
+
     let mut remote = HashMap::new();
     while let Some((mut view, answer)) = asked.next().await {
         if let Some(answer) = &answer {
             remove_searched(app, &view.peer, answer, &mut missing);
         }
         let hits = answer.map_or_default(|answer| answer.hits);
+
         for hit in hits.into_iter().take(HITS_MAX as usize) {
             let Some((record, card, hit)) = verify(app, now, hit, &query, &view.peer, body.enrich)
             else {
                 view.dropped += 1;
                 continue;
             };
+
             let id = record.node_id();
             // The other registry may not have heard that the key was replaced.
             if record.generation() < app.storage.latest_key(&id).await?.generation {
@@ -154,6 +162,7 @@ pub(super) async fn search(app: &Reader, body: &SearchBody, fate: Hits) -> Outco
                 view.dropped += 1;
                 continue;
             }
+
             view.hits += 1;
             // With the same record, the copy that has its card describes the agent better.
             let is_better = |(known, old): &(Record, HitView)| {
@@ -165,15 +174,20 @@ pub(super) async fn search(app: &Reader, body: &SearchBody, fate: Hits) -> Outco
                 merged.insert(id, (record, hit));
             }
         }
+
         local.partial |= view.state != PeerState::Answered;
         local.peers.push(view);
     }
     local.peers.sort_by(|a, b| a.peer.cmp(&b.peer));
+
+    // The fleet filter reads verified memberships, which remote hits do not have yet.
     for (record, hit) in merged.values_mut().filter(|(_, hit)| hit.origin != "local") {
         app.add_fleets(record, &mut hit.entity).await;
     }
     merged.retain(|_, (_, hit)| super::fleets::matches(&hit.entity, body.fleet.as_deref()));
     local.hits = page(merged, &query);
+
+    // Only the hits on this page are stored. A failure to store one does not fail the search.
     if fate == Hits::Kept {
         let shown = local.hits.iter().filter_map(|hit| remote.remove(&hit.entity.node_id));
         let kept =
@@ -182,6 +196,7 @@ pub(super) async fn search(app: &Reader, body: &SearchBody, fate: Hits) -> Outco
             tracing::debug!(?problem, "cannot store a hit of another registry");
         }
     }
+
     Ok(local.without_cards(&missing))
 }
 
@@ -282,6 +297,8 @@ fn verify(
     if record.is_withdrawn() {
         return None;
     }
+
+    // A card that does not match the signed digest is left out, but the hit still counts.
     let card = hit.card.and_then(|text| {
         let card = describe::stored(BASE64URL_NOPAD.decode(text.as_bytes()).ok()?, now);
         (record.card.as_ref()?.sha256 == card.sha256).then_some(card)
@@ -289,9 +306,11 @@ fn verify(
     let bytes = card.as_ref().map(|card| card.bytes.as_slice());
     let mut listing = describe::listing(now, &app.members, &record, bytes);
     app.denied(&record).remove_from(&mut listing);
+
     // The other registry answers as it would to this node, not to the caller.
     let is_wanted = app.lists(&record.node_id(), &listing) && fits(&listing, &query.filter);
     let score = is_wanted.then(|| score(&record, &listing, query, now))??;
+
     let known = EntityMetadata {
         status: Status::Active,
         source: SourceView::Federation,
@@ -342,11 +361,13 @@ fn score(record: &Record, listing: &Listing, query: &Query, now: Now) -> Option<
         .filter(|w| !w.is_empty())
         .map(str::to_owned)
         .collect();
+
     let name = record.name.as_ref().map_or_default(|n| n.as_str());
     let (mut matched, mut exact) = (Vec::new(), 0_u32);
     for word in &words {
         let in_tags = listing.tags.contains(word);
         exact += u32::from(in_tags || name == word);
+
         let in_skills = |s: &crate::listing::Skill| {
             contains(&s.id, word) || contains(&s.name, word) || contains(&s.description, word)
         };
@@ -367,9 +388,12 @@ fn score(record: &Record, listing: &Listing, query: &Query, now: Now) -> Option<
         };
         matched.push(Match { word: word.clone(), field: field.into() });
     }
+
     if matched.is_empty() && !words.is_empty() {
         return None;
     }
+
+    // The last term is the weight of being active, which every remote hit is taken to be.
     let share = |n: u32| if words.is_empty() { 0.0 } else { f64::from(n) / words.len() as f64 };
     let text = share(u32::try_from(matched.len()).unwrap_or(u32::MAX));
     let life = record.expires.since(record.issued).as_secs_f64().max(1.0);

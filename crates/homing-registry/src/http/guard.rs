@@ -61,6 +61,8 @@ async fn wrong_method() -> Problem {
 async fn guard(State(app): State<App>, request: Request, next: Next) -> Response {
     let began = clock::mono();
     let id = request_id();
+
+    // The handler consumes the request, so whatever the response needs of it is read first.
     let is_ard = ard::PATHS.contains(&request.uri().path());
     // Delegated routing must be open to every origin. It only carries signed, public records.
     let is_routing = request.uri().path().starts_with("/routing/v1/");
@@ -69,6 +71,7 @@ async fn guard(State(app): State<App>, request: Request, next: Next) -> Response
         false => allowed_origin(&app.settings, request.headers()),
     };
     let path = request.extensions().get::<MatchedPath>().cloned();
+
     let mut response = match preflight(&origin, &request) {
         _ if request.extensions().get::<Misdirected>().is_some() => {
             hosts::refusal().into_response()
@@ -76,10 +79,13 @@ async fn guard(State(app): State<App>, request: Request, next: Next) -> Response
         Some(response) => response,
         None => admitted(&app, request, next).await,
     };
+
+    // ARD has its own form of errors. The old length does not fit the new body.
     if is_ard && let Some(problem) = response.extensions_mut().remove::<Problem>() {
         *response.body_mut() = problem.for_ard().into_response().into_body();
         response.headers_mut().remove(header::CONTENT_LENGTH);
     }
+
     if is_routing {
         let methods = HeaderValue::from_static("GET, PUT, OPTIONS");
         response.headers_mut().insert(header::ACCESS_CONTROL_ALLOW_METHODS, methods);
@@ -89,6 +95,7 @@ async fn guard(State(app): State<App>, request: Request, next: Next) -> Response
         let private = HeaderValue::from_static("private, no-cache");
         response.headers_mut().insert(header::CACHE_CONTROL, private);
     }
+
     let took = clock::mono().since(began);
     let path = path.as_ref().map(MatchedPath::as_str);
     app.metrics.answered(path, response.status().as_u16(), took);
@@ -98,6 +105,7 @@ async fn guard(State(app): State<App>, request: Request, next: Next) -> Response
         let elapsed_ms = u64::try_from(took.as_millis()).unwrap_or(u64::MAX);
         tracing::debug!(tx, path, elapsed_ms, "answered {status}");
     }
+
     add_common_headers(response.headers_mut(), id, origin);
     response
 }

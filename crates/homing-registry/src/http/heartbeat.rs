@@ -45,6 +45,7 @@ pub(super) async fn beat(
         return Err(request::wrong_media_type(&media, COSE));
     }
     let bytes = request::signed(body, HEARTBEAT_BYTES_MAX, app.settings.body_timeout).await?;
+
     let now = clock::now();
     let heartbeat = Heartbeat::verify(&bytes, now)?;
     let signer = heartbeat.agent.node_id();
@@ -52,22 +53,27 @@ pub(super) async fn beat(
         let detail = format!("the heartbeat was signed by {signer}");
         return Err(Problem::usage(detail).hint("use that node ID in the path").into());
     }
+
+    // A replaced key still makes valid signatures, so only the stored record can rule it out.
     let entity = app.storage.entity(&signer).await?;
     if let Some(current) = entity.as_ref().map(|entity| entity.record.generation())
         && generation_of(&bytes) < current
     {
         return Err(Problem::superseded(&signer, current).into());
     }
-    match entity.map(|e| e.status(now)) {
+    match entity.map(|entity| entity.status(now)) {
         None | Some(Status::Expired) => return Err(Problem::not_found(&id).into()),
         Some(Status::Withdrawn) => return Err(Problem::withdrawn(&signer).into()),
         Some(Status::Active | Status::Inactive) => {}
     }
+
+    // Storage takes only a later heartbeat, so a replay cannot keep an agent active.
     if !app.storage.heartbeat(&signer, heartbeat.issued, &bytes).await? {
         let detail = "this heartbeat or a later one was already received";
         return Err(Problem::new(Code::StaleSequence, detail).into());
     }
     app.changed(&signer, None);
+
     Ok(uncached(&HeartbeatView {
         schema: "homing.heartbeat/v1",
         node_id: signer.to_string(),

@@ -60,12 +60,16 @@ pub(super) async fn write(
         let problem = request::wrong_media_type(&media, IPNS_RECORD);
         return Err(problem.status(StatusCode::NOT_ACCEPTABLE).into());
     }
+
     let bytes = request::whole(body, IPNS_BYTES_MAX, REFERENCE_BODY_TIME).await?;
     let record = IpnsRecord::verify(&bytes, &name, clock::now())
         .map_err(|e| Problem::usage("the IPNS record was rejected").why(e.to_string()))?;
+
     let Ok(_slot) = app.outside.try_acquire() else {
         return Err(Problem::busy("too many concurrent network lookups").into());
     };
+
+    // A withdrawal is final, so only the withdrawal itself may be sent again.
     let known = latest(&app, &name).await?;
     if app.network.withdrawal(&name).await.is_some_and(|last| last.bytes() != record.bytes()) {
         return Err(Problem::new(Code::StaleSequence, "the name has been withdrawn")
@@ -78,6 +82,7 @@ pub(super) async fn write(
             .why(IpnsError::Stale { found, known }.to_string())
             .into());
     }
+
     keep(&app, record.clone()).await?;
     match app.network.offer_reference(record).await {
         true => Ok("taken\n".into_response()),

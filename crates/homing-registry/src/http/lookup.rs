@@ -165,6 +165,7 @@ pub(super) fn rendered(app: &App, text: &str, began: Now) -> Option<Found> {
 /// Looks up `text` locally, then in the network if `outside` is set.
 pub(super) async fn find(app: &Reader, text: &str, outside: bool) -> Outcome<Found> {
     let began = clock::now();
+
     // In a fleet, the answer depends on who asks and on who runs.
     let is_shared = !app.members.has_fleets();
     if is_shared && let Some(answer) = app.answers.find(text, began) {
@@ -172,6 +173,8 @@ pub(super) async fn find(app: &Reader, text: &str, outside: bool) -> Outcome<Fou
         return finish(answer, Layer::Local, vec![spent(Layer::Local, began)]);
     }
     app.metrics.answer_miss();
+
+    // The ticket is taken before the read, so that an answer overtaken by a write is not cached.
     let key = held(app, key(text)?);
     let ticket = app.answers.ticket();
     let answer = unexpired(app, &key, began).await?;
@@ -184,6 +187,7 @@ pub(super) async fn find(app: &Reader, text: &str, outside: bool) -> Outcome<Fou
         watch(app, &answer, false);
         return finish(answer, Layer::Local, taken);
     }
+
     if matches!(key, EntityKey::Member(_)) {
         let hint =
             "a registry resolves NAME.FLEET only for the members of a fleet that it has joined";
@@ -233,6 +237,7 @@ async fn ask(
     if let Some(answer) = unexpired(app, key, clock::now()).await? {
         return finish(answer, Layer::Local, taken);
     }
+
     let resolved = app.network.resolve(key, app.settings.resolve_timeout).await;
     let found = match resolved {
         Ok(found) => found,
@@ -247,6 +252,8 @@ async fn ask(
         layer: *layer,
         us: u64::try_from(time.as_micros()).unwrap_or(u64::MAX),
     }));
+
+    // The answer is read back from storage, which decides which record is the current one.
     for record in found.records {
         remember(app, key, record, found.layer).await?;
     }

@@ -181,6 +181,8 @@ fn described(app: &Reader, entity: &Entity) -> ServerResponse {
     let id = entity.node_id();
     let name = app.member(&id).map_or(&entity.record.name, |member| &member.name);
     let short = name.as_ref().map_or("agent".to_owned(), ToString::to_string);
+
+    // The MCP registry's schema allows 1 to 100 characters for a title or a description.
     let cut = |text: &str| text.chars().take(100).collect::<String>();
     let title = match entity.listing.title.as_str() {
         "" => short.clone(),
@@ -190,6 +192,7 @@ fn described(app: &Reader, entity: &Entity) -> ServerResponse {
         "" => title.clone(),
         summary => cut(summary),
     };
+
     ServerResponse {
         server: ServerDetail {
             schema: SCHEMA,
@@ -237,6 +240,7 @@ const DELETED_CURSOR: u8 = b'd';
 pub(super) async fn list(app: Reader, Params(params): Params<ServersParams>) -> Outcome {
     let limit = request::page_limit(params.limit, PAGE_DEFAULT, PAGE_MAX)?;
     let cursor = request::cursor(params.cursor.as_deref())?;
+
     let since = params.updated_since.as_deref().map(|t| request::timestamp("updated_since", t));
     let since = since.transpose()?;
     if since.is_some() && params.include_deleted == Some(false) {
@@ -248,6 +252,8 @@ pub(super) async fn list(app: Reader, Params(params): Params<ServersParams>) -> 
     let with_deleted = params.include_deleted.unwrap_or(since.is_some());
     let search = params.search.unwrap_or_default().to_lowercase();
     let version = params.version.filter(|version| version != "latest");
+
+    // The live servers come first, and the deleted ones after them. A cursor points into either.
     let (mut servers, mut next) = (Vec::new(), None);
     let mut position = cursor.as_ref().filter(|_| with_deleted).and_then(deleted_position);
     if position.is_none() {
@@ -260,14 +266,16 @@ pub(super) async fn list(app: Reader, Params(params): Params<ServersParams>) -> 
         (servers, next) = (page.items, page.next);
         position = (with_deleted && next.is_none()).then(|| (since.unwrap_or_default(), 0));
     }
+
     if let Some(position) = position {
         let page = deleted_page(&app, position, limit - servers.len() as u32).await?;
-        servers.extend(page.items.into_iter().filter(|it| {
-            it.server.name.contains(&search)
-                && version.as_ref().is_none_or(|version| *version == it.server.version)
+        servers.extend(page.items.into_iter().filter(|deleted| {
+            deleted.server.name.contains(&search)
+                && version.as_ref().is_none_or(|version| *version == deleted.server.version)
         }));
         next = page.next;
     }
+
     let count = servers.len() as u64;
     let next_cursor = next.as_ref().map(request::cursor_text);
     Ok(uncached(&ServerList { servers, metadata: ServerListMetadata { next_cursor, count } }))

@@ -86,8 +86,10 @@ fn render(operations: &[Operation], public_url: &str, mut components: Components
             item.insert(operation.method.as_str().to_lowercase(), described);
         }
     }
+
     let mut schemas: Vec<_> = components.0.into_iter().collect();
     schemas.sort_by(|a, b| a.0.cmp(&b.0));
+
     let document = json!({
         "openapi": "3.1.0",
         "info": {
@@ -100,6 +102,7 @@ fn render(operations: &[Operation], public_url: &str, mut components: Components
         "paths": paths,
         "components": {"schemas": Map::from_iter(schemas)},
     });
+
     let mut text = serde_json::to_vec_pretty(&document).expect("plain values serialise");
     text.push(b'\n');
     text.into()
@@ -116,6 +119,7 @@ fn describe(operation: &Operation, problem: &Value, components: &mut Components)
     if !operation.params.is_empty() {
         out.insert("parameters".into(), operation.params.iter().map(parameter).collect());
     }
+
     if !operation.body.is_empty() {
         let content = operation.body.iter();
         let content = content.map(|(m, s)| ((*m).to_owned(), json!({"schema": s(components)})));
@@ -127,6 +131,7 @@ fn describe(operation: &Operation, problem: &Value, components: &mut Components)
         };
         out.insert("requestBody".into(), body);
     }
+
     let mut responses: Vec<(u16, Value)> =
         operation.answers.iter().map(|a| (a.status, answer(a, components))).collect();
     responses.extend(operation.problems().into_iter().map(|status| {

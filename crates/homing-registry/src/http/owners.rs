@@ -46,6 +46,8 @@ pub(super) async fn resolve(
             .hint(hint)
             .into());
     };
+
+    // Anyone can claim a name, so only a proof by this owner counts.
     let owner_key = owner_id(&app, &owner, now).await?;
     let claimants = app.by_key(now, &EntityKey::Name(name.clone())).await?;
     let unproven = claimants.len();
@@ -57,15 +59,17 @@ pub(super) async fn resolve(
             owned.push((entity, proof, bytes));
         }
     }
+
     match owned.len() {
         1 => {}
         0 => return Err(unowned(&owner, &name, unproven).into()),
         n => {
-            let candidates = owned.iter().map(|(e, _, _)| lookup::candidate(e)).collect();
+            let candidates = owned.iter().map(|(entity, _, _)| lookup::candidate(entity)).collect();
             let detail = format!("{owner} vouches for {n} agents that claim {name}");
             return Err(Problem::new(Code::AmbiguousName, detail).candidates(candidates).into());
         }
     }
+
     let (entity, proof, bytes) = owned.swap_remove(0);
     Ok(uncached(&OwnedView {
         schema: "homing.owned/v1",

@@ -216,6 +216,7 @@ pub(super) fn accepted(headers: &HeaderMap, offers: &[&'static str]) -> Outcome<
     if lines.is_empty() {
         return Ok(0);
     }
+
     let ranges: Vec<(String, f32)> = lines.iter().flat_map(|l| l.split(',')).map(range).collect();
     let quality = |offer: &str| {
         let major = offer.split('/').next().unwrap_or("");
@@ -229,6 +230,8 @@ pub(super) fn accepted(headers: &HeaderMap, offers: &[&'static str]) -> Outcome<
         let best = ranges.iter().filter(|(r, _)| fits(r) > 0).max_by_key(|(r, _)| fits(r));
         best.map_or(0.0, |(_, q)| *q)
     };
+
+    // Among offers of equal quality the first wins. A quality of 0 means "not acceptable".
     let mut best = None;
     for (n, offer) in offers.iter().enumerate() {
         let q = quality(offer);

@@ -136,15 +136,18 @@ pub(super) async fn store_with_card(
     if !is_current && record.certificate().is_none() {
         return Ok(());
     }
+
     let earlier = app.storage.entity(&id).await?;
     let card = card.or_else(|| describe::kept_card(&record, earlier.as_ref()));
-    let adds_card = card.is_some() && earlier.as_ref().is_some_and(|it| it.card.is_none());
+    let adds_card = card.is_some() && earlier.as_ref().is_some_and(|old| old.card.is_none());
+
     let mut listing =
         describe::checked_listing(app, now, &record, card.as_ref(), earlier.as_ref()).await?;
     // Other fleets on the same relay have not asked a fleet's registry to list their members.
     if listing.claims_fleet() && app.members().await?.has_fleets() {
         listing.make_private();
     }
+
     let wanted = card.is_none() && is_current;
     let registration = Registration { record: record.clone(), listing, card, source };
     match app.storage.put(now, registration).await? {
@@ -156,6 +159,7 @@ pub(super) async fn store_with_card(
         Put::Superseded { .. } => return Ok(()),
         _ => {}
     }
+
     if wanted {
         card_queue::request(app, &record);
     }

@@ -148,11 +148,14 @@ impl SearchBody {
             ))
             .into());
         }
+
         let lower = |words: &[String]| -> Outcome<Vec<String>> {
             let words: Vec<String> = words.iter().map(|w| w.trim().to_lowercase()).collect();
             request::check_words(&words)?;
             Ok(words)
         };
+
+        // Services and fleets are indexed as tags.
         let mut tags = lower(&self.tags)?;
         tags.extend(lower(&self.services)?.iter().map(|service| service_tag(service)));
         let filter = Filter {
@@ -166,6 +169,7 @@ impl SearchBody {
             tag_groups: vec![lower(&self.any_tag)?],
             skill_groups: vec![lower(&self.any_skill)?],
         };
+
         let limit = request::page_limit(self.max_results, HITS_DEFAULT, HITS_MAX)?;
         let offset = match self.offset.map(u32::try_from) {
             None => 0,
@@ -177,6 +181,7 @@ impl SearchBody {
                 .into());
             }
         };
+
         Ok(Query { text, filter, limit, offset })
     }
 }

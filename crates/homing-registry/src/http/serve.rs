@@ -43,6 +43,7 @@ pub async fn serve(listener: TcpListener, registry: Registry, shutdown: impl Fut
     let open = OpenConnections::default();
     let hosts = listener.local_addr().ok().and_then(|own| Hosts::of(own.ip(), &settings));
     let hosts = hosts.map(Arc::new);
+
     let graceful = GracefulShutdown::new();
     let mut shutdown = pin!(shutdown);
     loop {
@@ -50,6 +51,7 @@ pub async fn serve(listener: TcpListener, registry: Registry, shutdown: impl Fut
             next = acceptor.next(|| accept(&listener, &open, &settings)) => next,
             () = &mut shutdown => break,
         };
+
         let _ = stream.set_nodelay(true);
         let service =
             tower_service(Arc::clone(&registry.shared), router.clone(), from, hosts.clone());
@@ -58,12 +60,15 @@ pub async fn serve(listener: TcpListener, registry: Registry, shutdown: impl Fut
                 .max_buf_size(HEAD_BYTES_MAX)
                 .serve_connection(TokioIo::new(stream), service),
         );
+
         tokio::spawn(async move {
             // Client disconnects are normal.
             let _ = connection.await;
             drop((slot, permit));
         });
     }
+
+    // Event streams never finish by themselves, so they are ended before the wait begins.
     drop(listener);
     registry.shared.events.stop();
     if tokio::time::timeout(settings.drain_timeout, graceful.shutdown()).await.is_err() {

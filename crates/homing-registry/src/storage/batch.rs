@@ -173,14 +173,17 @@ impl<'w, T: SearchText> Batch<'w, T> {
     fn put(&mut self, now: Now, current: Generation, prepared: &'w Prepared<T>) -> Outcome<Put> {
         let record = &prepared.registration.record;
         let node_id = record.node_id();
+        // Only a new identity can find the registry full, so known ones can always renew.
         let known = match (self.entities.get(&node_id), self.floors.get(&node_id)) {
             (Some(row), _) => IdentityState::Entity(row.head.clone()),
             (None, Some(floor)) => IdentityState::Floor(*floor),
             (None, None) if self.sizes.known >= rows::int(ENTITIES_MAX) => return Ok(Put::Full),
             (None, None) => IdentityState::Nothing,
         };
+
         Ok(match decide::decide(now, &known, current, record) {
             Decision::Replace { put, kind, until } => {
+                // The evidence includes the current record, so keep it before replacing that.
                 if put == Put::Equivocation {
                     self.keep_evidence(record)?;
                 }
@@ -234,12 +237,14 @@ impl<'w, T: SearchText> Batch<'w, T> {
     fn replace(&mut self, now: Now, prepared: &'w Prepared<T>, until: Wall) -> Outcome<()> {
         let Registration { record, listing, card, .. } = &prepared.registration;
         let mut row = EntityRow::new(now, prepared, until);
+
         let (mut has_same_words, mut server) = (false, None);
         if let Some(old) = self.entities.remove(&row.node_id) {
             server = DeletedRow::of(&old, now.wall)?;
             let previous = self.verified.read(&old.record)?;
             has_same_words = previous.name == record.name && previous.tags == record.tags;
             self.changes.history.push(row.succeed(old));
+            // An earlier key's heartbeat says nothing about the holder of the new one.
             if previous.generation() < record.generation() {
                 row.heartbeat = None;
                 self.changes.rekeyed.push(row.seq);
@@ -247,15 +252,19 @@ impl<'w, T: SearchText> Batch<'w, T> {
         } else {
             row.seq = self.allocate(row.node_id);
         }
+
         if record.certificate().is_some() {
             let key = self.keys.entry(row.node_id).or_default();
             *key = key.after(now.wall, record);
             self.changes.keys.insert(row.node_id, *key);
         }
+
+        // A stored card stays only for as long as the record has its digest.
         let new_card = card.as_ref().filter(|card| Some(card.sha256) == wanted_card(record));
         if new_card.is_some() || row.card.is_some_and(|kept| Some(kept) != wanted_card(record)) {
             self.changes.set_card(&mut row, new_card);
         }
+
         // A listing that came from the card stays valid while the card, name and tags stay.
         if new_card.is_none() && row.card.is_some() && has_same_words {
             let kept = rows::listing_of(&row.listing)?;
@@ -263,11 +272,14 @@ impl<'w, T: SearchText> Batch<'w, T> {
         } else {
             self.changes.describe(&mut row, listing, &prepared.description)?;
         }
+
+        // A server that is no longer listed, or has another name, is a deletion to MCP mirrors.
         if let Some(server) = server
             && DeletedRow::of(&row, now.wall)?.is_none_or(|new| new.name != server.name)
         {
             self.changes.deleted.push(server);
         }
+
         self.verified.remember(prepared.digest, record);
         self.entities.insert(row.node_id, row);
         Ok(())
@@ -312,6 +324,7 @@ impl<'w, T: SearchText> Batch<'w, T> {
     fn sweep(&mut self, at: Wall) -> Outcome<SweepCounts> {
         let mut due: Vec<_> = std::mem::take(&mut self.entities).into_values().collect();
         due.sort_unstable_by_key(|row| (row.head.expires, row.seq));
+
         let mut swept = SweepCounts::default();
         for row in &due {
             let (node_id, Head { sequence, until, withdrawn, .. }) =
@@ -329,12 +342,15 @@ impl<'w, T: SearchText> Batch<'w, T> {
                 });
                 self.changes.count(&rows::listing_of(&row.listing)?, -1);
             }
+
+            // A floor still counts as a known identity.
             if until > at {
                 self.changes.floors.insert(node_id, Some(Floor { sequence, until }));
             } else {
                 self.sizes.known -= 1;
             }
         }
+
         self.changes.removed = due;
         Ok(swept)
     }

@@ -80,6 +80,7 @@ impl Browse {
             SortKey::Title => (format!("substr({title}, 1, 40)"), "c.seq"),
         };
         let (beyond, direction) = if self.descending { ("<", "DESC") } else { (">", "ASC") };
+
         let (list, mut texts) = (List::entities(self), self.titles.clone());
         let mut terms = vec!["c.seq = e.seq".to_owned()];
         for (column, min) in [("registered", self.created_min_ms), ("updated", self.updated_min_ms)]
@@ -91,6 +92,9 @@ impl Browse {
             let any: Vec<_> = (0..texts.len()).map(contains).collect();
             terms.push(format!("({})", any.join(" OR ")));
         }
+
+        // Rows with the same key are ordered by `seq`. The cursor's first condition is a plain
+        // range, which the key's index can serve.
         if let Some(cursor) = after {
             let (last_seq, last_key) = decode(&list, cursor).ok_or(StorageError::Cursor)?;
             let last = if self.sort == SortKey::Title {
@@ -102,10 +106,12 @@ impl Browse {
             terms.push(format!("{key} {beyond}= {last}"));
             terms.push(format!("({key} <> {last} OR {seq} {beyond} {last_seq})"));
         }
+
         Ok(Plan {
             columns: format!("e.seq, CAST({key} AS TEXT) AS sort_key"),
             tail: format!("{} ORDER BY {key} {direction}, {seq} {direction}", terms.join(" AND ")),
             texts,
+            // One row more than the page shows whether another page follows.
             rows: limit.clamp(1, PAGE_MAX) as usize + 1,
             list,
         })

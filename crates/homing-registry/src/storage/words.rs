@@ -56,6 +56,7 @@ pub(crate) fn words(text: &str) -> Vec<String> {
 }
 
 fn each_word(text: &str, mut take: impl FnMut(&str)) {
+    // ASCII needs no Unicode folding, and can be cut at any byte.
     if text.is_ascii() {
         let mut word = String::with_capacity(WORD_CHARS_MAX);
         let runs = text.split(|c: char| !c.is_ascii_alphanumeric()).filter(|run| !run.is_empty());
@@ -67,6 +68,7 @@ fn each_word(text: &str, mut take: impl FnMut(&str)) {
         }
         return;
     }
+
     let mut word = String::new();
     let mut length = 0;
     let mut finish = |word: &mut String, length: &mut usize| {
@@ -76,10 +78,12 @@ fn each_word(text: &str, mut take: impl FnMut(&str)) {
             word.clear();
         }
     };
+
     for c in fold(text) {
         if !c.is_alphanumeric() {
             finish(&mut word, &mut length);
         } else if is_unspaced_script(c) {
+            // These scripts do not mark where a word ends, so each character counts as one.
             finish(&mut word, &mut length);
             word.push(c);
             finish(&mut word, &mut length);

@@ -185,6 +185,8 @@ impl Fetcher {
     ) -> Result<FetchedDocument, FetchError> {
         let Some(wanted) = &record.card else { return Err(FetchError::NoCard) };
         let source = self.source(record.node_id(), wanted, network)?;
+
+        // The digest decides whether a copy is valid, so a stale one that matches will do.
         let found = self.state().cache.find(&source.key(), Instant::now());
         match found {
             Some(CacheLookup::Fresh(entry) | CacheLookup::Stale { entry, .. })
@@ -203,6 +205,7 @@ impl Fetcher {
             }
             _ => {}
         }
+
         let entry = self.flight(&source)?.await?;
         match entry.sha256 == wanted.sha256 {
             true => Ok(entry.fetched()),
@@ -310,6 +313,7 @@ impl Fetcher {
             let known = stale.as_ref().filter(|entry| entry.url == target.as_str());
             let validators = known.map_or_default(|entry| entry.validators.clone());
             let answer = self.0.wire.get(&target, &validators).await?;
+
             match (answer.status, known) {
                 (StatusCode::OK, _) => return Ok(self.entry(target.as_str().to_owned(), &answer)),
                 (StatusCode::NOT_MODIFIED, Some(entry)) => {
@@ -329,6 +333,7 @@ impl Fetcher {
                 (status, _) => return Err(FetchError::Status { status: status.as_u16() }),
             }
         }
+
         Err(FetchError::Redirects)
     }
 

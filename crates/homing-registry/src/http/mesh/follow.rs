@@ -31,6 +31,8 @@ pub(super) async fn run(app: App, peer: Peer, position: Arc<AtomicU64>) {
     loop {
         let after = position.load(Ordering::Relaxed);
         let outcome = read_part(&app, &peer, after).await;
+
+        // Only a change is reported, so that a long outage does not fill the log.
         if works.replace(outcome.is_ok()) != Some(outcome.is_ok()) {
             match &outcome {
                 Ok(_) => {
@@ -43,10 +45,13 @@ pub(super) async fn run(app: App, peer: Peer, position: Arc<AtomicU64>) {
                 }
             }
         }
+
+        // Pause unless there was progress, so that a failing registry is not asked in a tight loop.
         let mut next = outcome.clone().unwrap_or(after);
         if next <= after {
             tokio::time::sleep(RETRY_PAUSE).await;
         }
+
         if clock::mono().since(began) >= FULL_PASS_INTERVAL {
             (began, next) = (clock::mono(), 0);
         }

@@ -71,16 +71,19 @@ impl Registry {
                 }
             }
             Ok(Message::Request(number, request)) => {
+                // A link has no IP address to limit, so the peer's own address stands in for one.
                 let from = limiter::one_address(Address::of(&peer).ip().into());
                 let limiter = app.per_address.as_ref();
                 if limiter.is_some_and(|it| it.take(from, guard::READ_COST, clock::mono()).is_err())
                 {
                     return app.metrics.limited();
                 }
+
                 let mut requests = app.mesh.requests.lock();
                 if requests.len() >= REQUESTS_MAX || !requests.insert((peer, number)) {
                     return;
                 }
+
                 let app = Arc::clone(app);
                 tokio::spawn(async move {
                     if let Ok(reply) = source::answer(&app, request).await {

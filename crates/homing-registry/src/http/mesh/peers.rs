@@ -48,25 +48,32 @@ async fn keep_followers(app: &App) {
     for url in &app.settings.peers {
         tasks.spawn(follow::run(Arc::clone(app), Peer::Url(url.clone()), Arc::default()));
     }
+
     let mut running: HashMap<(NodeId, InstanceId), AbortHandle> = HashMap::new();
     // A position outlasts a link, but not an instance, whose successor may have another database.
     let mut positions: HashMap<(NodeId, InstanceId), Arc<AtomicU64>> = HashMap::new();
     loop {
         let mut linked = app.network.linked_registries().await;
         linked.truncate(FOLLOWED_MAX);
+
+        // An aborted follower cannot remove its own entry from `answering`.
         for ((peer, _), task) in running.extract_if(|key, _| !linked.contains(key)) {
             task.abort();
             app.mesh.answering.lock().remove(&Peer::Node(peer));
         }
+
         if positions.len() > 2 * FOLLOWED_MAX {
             positions.retain(|key, _| linked.contains(key));
         }
+
         for key in linked {
             running.entry(key).or_insert_with(|| {
                 let position = Arc::clone(positions.entry(key).or_default());
                 tasks.spawn(follow::run(Arc::clone(app), Peer::Node(key.0), position))
             });
         }
+
+        // The set keeps each ended task until it is joined.
         while tasks.try_join_next().is_some() {}
         tokio::time::sleep(REVIEW_INTERVAL).await;
     }

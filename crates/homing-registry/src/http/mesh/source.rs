@@ -53,12 +53,15 @@ async fn journal(app: &App, after: u64) -> Outcome<Reply> {
         if after > app.storage.journal_end().await? {
             return Ok(Reply::Journal(Vec::new(), 0));
         }
+
         await_change(app, after).await;
         entries = app.storage.journal(after, ITEMS_MAX).await?;
     }
+
     let reader = Reader::new(app, Audience::Public).await?;
     let (mut items, mut bytes, mut last) = (Vec::new(), 0, after);
     for entry in entries {
+        // Skipped entries count too, so that the follower does not ask for them again.
         last = entry.number;
         match entry.subject {
             Subject::Reference(name) => {
@@ -72,6 +75,7 @@ async fn journal(app: &App, after: u64) -> Outcome<Reply> {
                     // A damaged row must not hold up those after it.
                     Ok(None) | Err(_) => continue,
                 };
+
                 // A withdrawal or a new key has voided a heartbeat that the entity does not have.
                 let heartbeat = entity.heartbeat.map_or_default(|_| entry.bytes);
                 let record = entity.record.bytes().to_vec();
@@ -80,10 +84,12 @@ async fn journal(app: &App, after: u64) -> Outcome<Reply> {
                 items.push(Item::Entity(record.into(), heartbeat.into(), has_card));
             }
         }
+
         if bytes >= PART_BYTES {
             break;
         }
     }
+
     Ok(Reply::Journal(items, last))
 }
 

@@ -167,6 +167,9 @@ impl Index {
             }
             matched.len() < SCORED_MAX
         };
+
+        // If every word must match, each match is in the shortest list. If any word will do, only
+        // the union of their lists has them all.
         let union;
         let all = wanted.facets.iter().chain(wanted.words.iter().filter(|list| !list.is_empty()));
         let shortest = match wanted.any {
@@ -176,6 +179,7 @@ impl Index {
             }
             false => all.min_by_key(|list| list.len()),
         };
+
         // Stops early at the limit.
         let _ = match shortest {
             Some(list) => list.iter().rev().all(|posting| visit(lists::position(*posting))),

@@ -55,6 +55,8 @@ impl<'c> Tables<'c> {
         if let [Work::Signed(signed)] = works {
             return Ok(vec![Answer::Kept(self.save_signed(signed).await?)]);
         }
+
+        // A batch touches no database, so every row that it may need is loaded first.
         let (mut entities, mut floors, mut keys) = (Vec::new(), Vec::new(), Vec::new());
         if let [Work::Sweep(now)] = works {
             let at = int(now.wall.0);
@@ -74,9 +76,11 @@ impl<'c> Tables<'c> {
             keys = self.load(of_ids(KEY_ROWS).bind(&ids)).await?;
             floors = self.load(of_ids(FLOOR_ROWS).bind(&ids)).await?;
         }
+
         let mut sizes = self.sizes;
         let (answers, changes) =
             Batch::new(self.verified, &mut sizes, entities, floors, keys).apply(works)?;
+
         self.save_entities(&changes.entities).await?;
         self.remove(&changes.removed).await?;
         self.save_journal(&changes).await?;
@@ -181,6 +185,7 @@ impl<'c> Tables<'c> {
             .bind(array(all, |row| row.source))
             .bind(array(all, |row| row.indexed.as_deref()));
         self.run_for(all.len(), query).await?;
+
         let sql = "INSERT INTO contents (seq, record, listing)
             SELECT * FROM UNNEST($1::bigint[], $2::bytea[], $3::text[])
             ON CONFLICT (seq) DO UPDATE SET record = EXCLUDED.record, listing = EXCLUDED.listing";

@@ -248,12 +248,15 @@ pub(super) async fn search(store: &PostgresStorage, now: Now, query: &Query) -> 
     if total == 0 {
         return Ok(Hits { hits: Vec::new(), total });
     }
+
     // A cheap upper bound is good enough for weighting.
     let entities: i64 =
         store.all(statement("SELECT coalesce(max(entities), 0) FROM ledger")).await?[0]
             .column(0)?;
     let ranking = Ranking::new(now, words, entities.unsigned_abs());
     let ranked = ranking.sort(search.candidates(&expression, total).await?);
+
+    // Only the candidates are ranked. A page that reaches past them goes on with other matches.
     let (first, end) = rank::window(query);
     let mut places: Vec<(i64, Option<Score>)> =
         ranked.into_iter().map(|(c, score)| (c.seq, Some(score))).collect();
@@ -262,6 +265,8 @@ pub(super) async fn search(store: &PostgresStorage, now: Now, query: &Query) -> 
         let rest = search.rest(&expression, &seqs, end - places.len()).await?;
         places.extend(rest.into_iter().map(|seq| (seq, None)));
     }
+
+    // Whole entities are loaded only for the page.
     let shown: Vec<_> = places.into_iter().skip(first).take(end - first).collect();
     let seqs: Vec<_> = shown.iter().map(|(seq, _)| *seq).collect();
     let mut found = search.entities(&seqs).await?;

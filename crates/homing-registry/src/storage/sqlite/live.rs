@@ -174,12 +174,15 @@ fn load(connection: &Connection, closed: &AtomicBool) -> Outcome<Index> {
                FROM entities ORDER BY seq";
     let mut statement = connection.prepare(sql)?;
     let mut found = statement.query([])?;
+
     let mut index = Index::default();
     let mut changes = Vec::new();
     while let Some(row) = found.next()? {
+        // A large index takes long to build, and closing must not wait for it.
         if closed.load(Ordering::Relaxed) {
             return Err(damaged("the registry was closed"));
         }
+
         let entity = IndexedEntity {
             seq: row.get(0)?,
             tie: IndexedEntity::tie(&NodeId(row.get(1)?)),
@@ -190,10 +193,12 @@ fn load(connection: &Connection, closed: &AtomicBool) -> Outcome<Index> {
         };
         let (seq, old, new) = (entity.seq, Terms::default(), Terms(row.get(6)?));
         changes.extend([Change::Row(entity), Change::Terms { seq, old, new }]);
+
         if changes.len() >= 2 * LOAD_MAX {
             index.apply_all(changes.drain(..));
         }
     }
+
     index.apply_all(changes.into_iter());
     Ok(index)
 }

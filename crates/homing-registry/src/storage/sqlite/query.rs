@@ -75,6 +75,8 @@ pub(super) fn check(connection: &Connection) -> Outcome<()> {
     if output != "ok" {
         return Err(damaged(&output));
     }
+
+    // The search index is built from the stored terms, and never compares them with the listings.
     let mut select = connection.prepare("SELECT terms FROM entities WHERE seq = ?1")?;
     each_entry(connection, |seq, entry| {
         let stored = Terms(select.query_row([seq], |r| r.get(0))?);
@@ -85,6 +87,7 @@ pub(super) fn check(connection: &Connection) -> Outcome<()> {
         }
         Ok(())
     })?;
+
     for (what, table, parent) in [
         ("an entity without contents", "entities", "contents"),
         ("contents without an entity", "contents", "entities"),
@@ -95,6 +98,7 @@ pub(super) fn check(connection: &Connection) -> Outcome<()> {
             return Err(damaged(&format!("{what}: {seq}")));
         }
     }
+
     Ok(())
 }
 

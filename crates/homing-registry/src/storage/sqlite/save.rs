@@ -45,6 +45,8 @@ impl Tables<'_> {
                 Signed::Reference(record) => self.reference(record)?,
             })]);
         }
+
+        // A batch touches no database, so every row that it may need is loaded first.
         let (connection, verified) = (self.connection, self.verified);
         let (mut entities, mut floors, mut keys) = (Vec::new(), Vec::new(), Vec::new());
         if let [Work::Sweep(now)] = works {
@@ -63,6 +65,7 @@ impl Tables<'_> {
                 )?);
             }
         }
+
         let entity = format!("{ENTITY_ROWS} WHERE e.node_id = $1");
         let floor = format!("{FLOOR_ROWS} WHERE node_id = $1");
         let key = format!("{KEY_ROWS} WHERE node_id = $1");
@@ -73,11 +76,14 @@ impl Tables<'_> {
                 None => floors.append(&mut all(connection, verified, &floor, [id])?),
             }
         }
+
+        // Unlike the table itself, `sqlite_sequence` remembers removed rows, so no `seq` is reused.
         let sql = "SELECT coalesce(max(seq), 0) FROM sqlite_sequence WHERE name = 'entities'";
         let last_seq = connection.prepare_cached(sql)?.query_row([], |row| row.get(0))?;
         let mut sizes = Sizes { last_seq, known: self.known };
         let (answers, changes) =
             Batch::new(verified, &mut sizes, entities, floors, keys).apply(works)?;
+
         self.save(changes)?;
         self.known = sizes.known;
         Ok(answers)
@@ -138,6 +144,7 @@ impl Tables<'_> {
         for row in &changes.removed {
             self.remove(row)?;
         }
+
         for (seq, card) in &changes.cards {
             let sql = "INSERT OR REPLACE INTO cards (seq, sha256, fetched, bytes) VALUES (?1, ?2, ?3, ?4)";
             match card {
@@ -147,6 +154,7 @@ impl Tables<'_> {
                 None => self.execute("DELETE FROM cards WHERE seq = ?1", [seq])?,
             };
         }
+
         for (id, floor) in &changes.floors {
             let sql =
                 "INSERT OR REPLACE INTO floors (node_id, sequence, until) VALUES (?1, ?2, ?3)";
@@ -157,10 +165,12 @@ impl Tables<'_> {
                 None => self.execute("DELETE FROM floors WHERE node_id = ?1", [id.0])?,
             };
         }
+
         for (id, key) in &changes.keys {
             let sql = "INSERT OR REPLACE INTO generations VALUES (?1, ?2, ?3, ?4)";
             self.execute(sql, (id.0, int(key.generation.0), int(key.epoch.0), int(key.seen.0)))?;
         }
+
         for ((kind, name), by) in &changes.counts {
             let sql = "INSERT INTO counts (kind, name, count) VALUES (?1, ?2, ?3)
                 ON CONFLICT (kind, name) DO UPDATE SET count = count + ?3";
@@ -170,6 +180,7 @@ impl Tables<'_> {
                 self.execute(sql, (kind.to_string(), name))?;
             }
         }
+
         self.append(&changes)
     }
 
@@ -184,12 +195,14 @@ impl Tables<'_> {
                 (SELECT id FROM history WHERE entity = ?1 ORDER BY id DESC LIMIT 1 OFFSET ?2)";
             self.execute(sql, (old.entity, HISTORY_MAX - 1))?;
         }
+
         for record in &changes.evidence {
             let sql = "INSERT OR IGNORE INTO evidence (node_id, sequence, digest, record)
                 SELECT ?1, ?2, ?3, ?4 WHERE (SELECT count(*) FROM evidence WHERE node_id = ?1) < ?5";
             let (id, sequence) = (record.node_id().0, int(record.sequence.0));
             self.execute(sql, (id, sequence, record.digest(), record.bytes(), EVIDENCE_MAX))?;
         }
+
         for entry in &changes.log {
             let sql = "INSERT INTO changes (kind, node_id, sequence, at) VALUES (?1, ?2, ?3, ?4)";
             let kind = rows::change_number(entry.kind);
@@ -199,6 +212,7 @@ impl Tables<'_> {
             let sql = "DELETE FROM changes WHERE number <= (SELECT max(number) FROM changes) - ?1";
             self.execute(sql, [int(CHANGES_MAX)])?;
         }
+
         Ok(())
     }
 
@@ -215,12 +229,16 @@ impl Tables<'_> {
             heartbeat,
             withdrawn,
         }));
+
+        // The index needs the old terms to remove them, so they are read before they are
+        // overwritten.
         if let Some(new) = terms.clone() {
             let mut select =
                 self.connection.prepare_cached("SELECT terms FROM entities WHERE seq = ?1")?;
             let old = select.query_row([seq], |row| row.get(0)).optional()?;
             self.updates.push(Change::Terms { seq, old: Terms(old.unwrap_or_default()), new });
         }
+
         let sql = "INSERT INTO entities (seq, node_id, name, sequence, digest, issued, expires,
               withdrawn, until, heartbeat, registered, updated, source, indexed, terms)
             VALUES (?1, ?2, ?3, ?4, ?5, ?6, ?7, ?8, ?9, ?10, ?11, ?12, ?13, ?14, coalesce(?15, x''))
@@ -245,6 +263,7 @@ impl Tables<'_> {
             terms.map(|terms| terms.0),
         ];
         self.execute(sql, values)?;
+
         // Writing the listing parses its JSON for the index of titles, so an unchanged one is skipped.
         let sql = "UPDATE contents SET record = ?2 WHERE seq = ?1 AND listing = ?3";
         if self.execute(sql, (seq, &row.record, &row.listing))? == 0 {

@@ -146,6 +146,8 @@ impl Worker {
                 if works.iter().any(|work| matches!(work, Work::Probe)) {
                     self.outage.send_replace(None);
                 }
+
+                // The indexer sends the replies, so that a search finds every acknowledged write.
                 let replies: Vec<_> = jobs.into_iter().map(|job| job.reply).collect();
                 self.indexer.take(changes, || {
                     for (reply, answer) in replies.into_iter().zip(answers) {
@@ -156,14 +158,17 @@ impl Worker {
             }
             // Retrying jobs one by one would repeat the busy timeout for each of them.
             Err(error) if jobs.len() == 1 || error.is_temporary() => {
+                // An outage is logged only when it begins.
                 if !error.is_temporary() || self.outage.send_replace(Some(error.clone())).is_none()
                 {
                     tracing::warn!(%error, "cannot write to the registry database");
                 }
+
                 for job in jobs {
                     let _ = job.reply.send(Err(error.clone()));
                 }
             }
+            // One bad job must not fail the others.
             Err(_) => jobs.into_iter().for_each(|job| self.group(vec![job])),
         }
     }
