@@ -146,18 +146,22 @@ impl<K: Clone + Ord + Send + 'static, V: Send + Sync + 'static> Cache<K, V> {
             has_new_rules: old.is_some_and(|old| old.version.rules != version.rules),
             failures: 0,
         };
+
+        // Readers share a load that is still running, and an answer that is still fresh.
         if let Some(old) = old.filter(|old| old.is_valid(version, refresh)) {
             let Some((at, loaded)) = old.answer.borrow().clone() else { return old.clone() };
             let age = now.since(at);
             if !refresh && age < self.fresh && !old.is_in_doubt(age) {
                 return old.clone();
             }
+
             wait = (self.renewal_wait)(age);
             let is_sound = loaded.is_ok() || old.past.is_unchanged;
             past.is_unchanged = is_sound && !refresh && !old.past.has_new_rules;
             past.failures = if loaded.is_ok() || refresh { 0 } else { old.past.failures + 1 };
             past.previous = Some(loaded);
         }
+
         let loading = load(past.last_good.clone().filter(|_| past.is_unchanged));
         let slot = Arc::new(Slot {
             version,

@@ -190,6 +190,7 @@ impl Calls {
         };
         let server = names::of(&target.peer, &target.service);
         let mut error = lost(&server);
+
         for _ in 0..ATTEMPTS_MAX {
             let kept = route.session().await?;
             if let Some(session) = kept.session() {
@@ -199,6 +200,9 @@ impl Calls {
                 if let Some(running) = running {
                     running.finish(!is_unsent);
                 }
+
+                // Only a request that no server has taken is sent again, so that nothing runs
+                // twice.
                 match outcome {
                     Ok(response) => return self.answered(server, &kept, response).await,
                     Err(failure) if is_unsent => error = failure.into(),
@@ -206,6 +210,7 @@ impl Calls {
                 }
                 kept.end();
             }
+
             if kept.needs_report() {
                 if is_call {
                     mark_reported(client, &kept).await;
@@ -213,6 +218,7 @@ impl Calls {
                 return Err(lost(&names::of(&kept.name, &target.service)));
             }
         }
+
         Err(error)
     }
 
@@ -236,6 +242,7 @@ impl Calls {
             Peer::Tag(tag) => self.dialer.running_members(tag, service).await,
             _ => vec![identify(&self.dialer, peer).await?],
         };
+
         let now = self.dialer.agent.now();
         let wanted = service.clone();
         let stated = self.dialer.agent.query(move |agent| {
@@ -243,11 +250,13 @@ impl Calls {
             members.into_iter().map(|id| (id, of(id))).collect::<Vec<_>>()
         });
         let stated = stated.await?;
+
         let is_confirmed = stated.iter().any(|(_, is_mcp)| *is_mcp == Some(true));
         // Of the members whose records do not say, one answers for all.
         let unknown = stated.iter().find(|(_, is_mcp)| !is_confirmed && is_mcp.is_none());
         let denying = stated.iter().filter(|(_, is_mcp)| *is_mcp == Some(false));
         let doubtful: Vec<_> = denying.chain(unknown).map(|(id, _)| *id).collect();
+
         for member in doubtful {
             // A service that is missing or denied is left to the call, which says why.
             let report = hosts::report(&self.dialer, member, service).await?;
@@ -255,6 +264,7 @@ impl Calls {
                 return Err(hosts::not_mcp(&names::of(peer, service)));
             }
         }
+
         Ok(())
     }
 }

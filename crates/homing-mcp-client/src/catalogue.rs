@@ -48,23 +48,30 @@ impl Catalogue {
                 refresh: query.refresh,
             };
             let client = self.calls.sessions_of(query.client.as_deref())?;
+
+            // A host that is missing from a partial view may still be there, so its lists are kept.
             let (mut hosts, mut is_complete) = self.hosts.all(demand).await?;
             if is_complete {
                 self.lists.retain(&hosts);
             }
+
+            // A query for one agent does not depend on whether all the others are known.
             let peer = self.select(&mut hosts, query, demand, is_complete).await?;
             is_complete |= peer.as_ref().is_some_and(|it| !matches!(it, Peer::Tag(_)));
+
             let (offers, has_all) = self.ask_all(&client, &hosts, demand, query.offers).await;
             is_complete &= has_all && !hosts.iter().any(|host| host.has_more);
             // A denial is an answer: there is no tool for this agent.
             let mut failures = offers.iter().filter_map(|offer| offer.error.as_ref());
             is_complete &= failures.all(|error| error.code.denies_access());
+
             // Only a view of all its members shows whether a tag stands for one server.
             let is_whole = |tag: &str| match &peer {
                 Some(Peer::Tag(asked)) => asked.tag.to_string() == tag,
                 other => other.is_none(),
             };
             let mut list = search.run(replicas::merge(&hosts, &offers, &is_whole, query.offers));
+
             if peer.is_none() {
                 list.lost_fleets = self.hosts.lost_fleets().await?;
                 list.lost_fleets.retain(|name| query.fleet.as_ref().is_none_or(|it| it == name));
@@ -158,10 +165,12 @@ impl Catalogue {
             single = Some(identify(&self.calls.dialer, peer).await?);
             hosts.retain(|host| Some(host.about.node_id) == single);
         }
+
         let is_wanted = |name: &Service| service.is_none_or(|service| service == name);
         let has_server =
             |host: &Host| host.services.iter().any(|(name, is)| *is && is_wanted(name));
         let lacks_server = !hosts.iter().any(has_server);
+
         let mut asking = Vec::new();
         for host in hosts.iter_mut().filter(|host| !host.is_offline) {
             // The service may be unlisted, or newer than the record.
@@ -170,15 +179,19 @@ impl Catalogue {
             }
         }
         join_all(asking).await;
+
         for host in &mut *hosts {
             host.services.retain(|name, _| is_wanted(name));
             if assume_mcp && (single.is_some() || host.services.contains_key(&wanted)) {
                 host.services.insert(wanted.clone(), true);
             }
         }
+
         if hosts.iter().any(has_server) {
             return Ok(());
         }
+
+        // No server is left. The rest only finds the most exact reason.
         if hosts.iter().any(|host| host.services.contains_key(&wanted)) {
             return Err(not_mcp(&names::of(peer, &wanted)));
         }
@@ -189,12 +202,14 @@ impl Catalogue {
             return Err(ApiError::new(Code::NotFound, format!("no other member has {peer}"))
                 .hint(format!("{HOMING} fleet members")));
         }
+
         if let Some(host) = hosts.iter().find(|host| host.has_more) {
             let code = if host.is_offline { Code::PeerOffline } else { Code::Timeout };
             return Err(ApiError::new(code, format!("cannot find out which servers {peer} has"))
                 .why(format!("{} has not said", host.about.peer))
                 .hint(format!("try again, or check it: {HOMING} ping {}", host.about.peer)));
         }
+
         let named = service.map_or_default(|name| format!(" named {name}"));
         let message = format!("{peer} offers no MCP server{named} to this agent");
         Err(ApiError::new(Code::NoSuchService, message)

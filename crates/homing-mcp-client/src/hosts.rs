@@ -75,6 +75,7 @@ impl Hosts {
         let is_joining = fleets.iter().any(is_joining);
         fleets.retain(|fleet| matches!(fleet.validity, Some(Ok(()))));
         let rosters = join_all(fleets.iter().map(|it| self.roster(it.ledger.id(), demand))).await;
+
         let describe = move |agent: &Agent| {
             let mut hosts = Vec::new();
             let mut is_complete = !is_joining;
@@ -89,11 +90,13 @@ impl Hosts {
                     entries.iter().filter_map(|it| member(agent, now, fleet, it, is_known)),
                 );
             }
+
+            // A member may also be a trusted peer, and is listed only once.
             let listed: Vec<_> = hosts.iter().map(|host| host.about.node_id).collect();
             let mut others = agent.peers(now);
-            others.retain(|it| it.trust.relation.is_trusted());
+            others.retain(|view| view.trust.relation.is_trusted());
             others.push(view_of(agent, now, agent.node_id()));
-            others.retain(|it| !listed.contains(&it.node_id));
+            others.retain(|view| !listed.contains(&view.node_id));
             hosts.extend(others.iter().map(|view| peer(agent, now, view)));
             (hosts, is_complete)
         };
@@ -162,6 +165,7 @@ fn member(
     let membership = &entry.membership;
     let id = membership.node_id();
     let view = view_of(agent, now, id);
+
     let is_own = id == own.node_id();
     let is_trusted = is_own || view.trust.relation.is_trusted();
     let is_undecided =
@@ -171,18 +175,21 @@ fn member(
     if is_excluded || fleet.ledger.check(now.wall, membership).is_err() {
         return None;
     }
+
     let name = member_name(entry);
     let is_offline = !is_own && knows_presence && !entry.presence.online && view.links.is_empty();
     // It has been replaced, or nobody would know which server is missing.
     if is_offline && name.is_none() {
         return None;
     }
+
     let mut about = ToolHost::new(id, name.unwrap_or_else(|| Address::of(&id).to_string()));
     about.fleet = Some(fleet.ledger.name().clone());
     about.tags = membership.tags.iter().map(ToString::to_string).collect();
     let record = entry.record.iter().chain(&view.record).max_by(|a, b| a.precedence(b));
     let policy = fleet.ledger.policy().map(|(version, _)| version);
     let mut host = Host::new(agent, about, &view, record, (policy, &own.tags, &membership.tags));
+
     host.services.retain(|service, _| {
         if is_trusted {
             return agent.access(now, id).outgoing(service).is_permitted();
@@ -190,6 +197,7 @@ fn member(
         // An ordinary member keeps only some of the memberships that a roster lists.
         fleet.ledger.decide(own.party(), membership.party(), service).allowed
     });
+
     Some(Host { is_offline, down: entry.presence.down.clone().unwrap_or_default(), ..host })
 }
 

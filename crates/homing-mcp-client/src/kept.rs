@@ -84,6 +84,8 @@ impl Kept {
             owner(capabilities, listener, asked.clone(), server.clone(), list_changes.clone());
         let opening = timeout(START_TIMEOUT, Session::open_for(link, owner));
         let session = opening.await.map_err(|_| too_slow(&asked))??;
+
+        // A session at a tag is tied to one member only if the server keeps state.
         let has_state = session.has_state();
         let member = match target.peer {
             Peer::Tag(_) => replica(session.headers()).filter(|_| has_state),
@@ -95,9 +97,11 @@ impl Kept {
             None => peer,
         };
         server.get_or_init(|| names::of(&name, &target.service));
+
         let is_interchangeable = session.headers().contains_key(INTERCHANGEABLE);
         // Separate commands expect no common state, unless the server's owner says so.
         let is_relied_on = session.is_sticky() || (listener.is_some() && !is_interchangeable);
+
         let usage = Usage { latest: agent.clock.mono(), running: 0, finished: 0, abandoned: 0 };
         Ok(Arc::new(Self {
             target: target.clone(),

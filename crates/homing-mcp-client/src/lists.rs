@@ -82,6 +82,9 @@ impl Lists {
             let of = |keys| self.listings.last_good(keys, host.version);
             of(inquiry.own_keys()).or_else(|| of(inquiry.all_keys()))
         };
+
+        // This races with the server's own answer, and wins only if the service is down. Otherwise
+        // it just leaves the trial's list in the cache.
         let key = (host.about.node_id, service.clone());
         let ask_host = async {
             sleep(TRIED_LIST_DELAY).await;
@@ -96,11 +99,14 @@ impl Lists {
             }
             std::future::pending().await
         };
+
         let error = match tokio::select! { it = self.current(&inquiry) => it, it = ask_host => it }
         {
             Ok(listing) => return Offer { host, service, listing: Some(listing), error: None },
             Err(error) => error,
         };
+
+        // An old list bridges a failure, but must not show tools that this agent may no longer use.
         let is_withdrawn = error.code.denies_access() || error.code == Code::NoSuchService;
         let tried = || Arc::unwrap_or_clone(self.tried.last_good(&key..=&key, host.version)?);
         let listing = last_good()
@@ -115,6 +121,7 @@ impl Lists {
             return Err(ApiError::new(Code::PeerOffline, format!("{peer} is offline"))
                 .hint(format!("{HOMING} wait online {peer}")));
         }
+
         let kept = client.with_member(host.about.node_id, service);
         let Some(kept) = kept else {
             return self.of_new_session(inquiry).await;
@@ -125,6 +132,8 @@ impl Lists {
                 None => self.of_new_session(inquiry).await,
             };
         }
+
+        // A refresh also asks a new session, which shows whether the open one is out of date.
         let (own, new) = tokio::join!(inquiry.of_open_session(&kept), self.of_new_session(inquiry));
         match (own, new) {
             // A session that has announced changes differs on purpose.
@@ -215,17 +224,22 @@ impl Lists {
         let service = service.clone();
         let turns = self.turns.clone();
         let turns_at_host = self.turns_at(host.about.node_id);
+
         async move {
+            // Wait for the host first, so that its queue takes no turns from other hosts.
             let _turn_at_host = turns_at_host.acquire().await;
             let turn = turns.acquire().await;
             let mut listing = Box::pin(async {
                 let session = Session::open_for(link.clone(), owner).await?;
                 list(&session, dialer.agent.clock.mono(), with_offer).await
             });
+
+            // A slow server gives up its turn but goes on, so that dead ones hold up no others.
             if let Ok(listed) = timeout(LISTING_TURN, &mut listing).await {
                 return listed;
             }
             drop(turn);
+
             // A drain on either side would wait for a request that nobody needs.
             tokio::select! {
                 listed = timeout(START_TIMEOUT, listing) => listed.map_err(|_| too_slow(&link.name()))?,

@@ -47,6 +47,7 @@ pub(crate) fn merge(
 ) -> Vec<Server> {
     let mut left: BTreeMap<_, _> =
         offers.iter().map(|offer| ((offer.host.about.node_id, offer.service), offer)).collect();
+
     // Where a call to each tag could go, whether or not that speaks MCP.
     let mut reach = BTreeMap::<_, Vec<_>>::new();
     for host in hosts {
@@ -57,20 +58,26 @@ pub(crate) fn merge(
             }
         }
     }
+
     // Members that are away count here, so that an outage does not change a server's name.
     let mut reach: Vec<_> = reach.into_iter().collect();
     reach.sort_by_key(|(_, members)| std::cmp::Reverse(members.len()));
+
     let mut servers = Vec::new();
     for ((tag, fleet, service), members) in reach {
         let key = |host: &Host| (host.about.node_id, service);
         let has_running = members.iter().any(|host| host.runs(service));
         let (callable, away): (Vec<&Host>, Vec<&Host>) =
             members.into_iter().partition(|host| host.runs(service) || !has_running);
+
+        // Every member that a call could reach must be interchangeable, have the same tools and not
+        // be listed under another tag already.
         let digests: Option<BTreeSet<_>> =
             callable.iter().map(|host| left.get(&key(host))?.replica_digest()).collect();
         if digests.is_none_or(|digests| digests.len() > 1) {
             continue;
         }
+
         let replicas: Vec<_> = callable.iter().filter_map(|host| left.remove(&key(host))).collect();
         servers.push(server(&format!("tag:{tag}.{fleet}"), &replicas, shows_away));
         for offer in away.iter().filter_map(|host| left.remove(&key(host))) {
@@ -78,6 +85,7 @@ pub(crate) fn merge(
             servers.push(server(&offer.host.about.peer, &[offer], shows_away && is_distinct));
         }
     }
+
     servers.extend(left.into_values().map(|it| server(&it.host.about.peer, &[it], shows_away)));
     servers.sort_by(|(a, _), (b, _)| a.server.cmp(&b.server));
     servers

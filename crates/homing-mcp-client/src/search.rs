@@ -203,16 +203,20 @@ impl<'a> Search<'a> {
                 place: 0,
             }));
         }
+
         if !self.words.is_empty() {
             self.score(&mut hits);
             hits.retain(|hit| hit.score > 0.0);
         }
+
         // Among equal hits the servers take turns, so that a large one crowds out no other.
         for of_server in hits.chunk_by_mut(|a, b| a.server == b.server) {
             of_server.sort_by(|a, b| b.score.total_cmp(&a.score));
             of_server.iter_mut().enumerate().for_each(|(place, hit)| hit.place = place);
         }
         hits.sort_by(|a, b| b.score.total_cmp(&a.score).then(a.place.cmp(&b.place)));
+
+        // Hits that do not fit into the response are still counted in the total.
         let mut list = ToolList { total: hits.len(), ..Default::default() };
         let mut bytes = 0;
         for hit in hits.iter().take(self.query.limit.map_or(usize::MAX, |limit| limit as usize)) {
@@ -223,6 +227,7 @@ impl<'a> Search<'a> {
             }
             list.tools.push(tool);
         }
+
         if self.words.is_empty() {
             list.tools.sort_by(|a, b| a.server.cmp(&b.server));
         }

@@ -114,6 +114,9 @@ impl Dispatcher {
             let passing = stream::once(async move { server.on_response(message).await });
             return passing.filter_map(|()| async { None }).boxed();
         }
+
+        // A request that has ended has dropped its receiver, and no longer counts towards the
+        // limit.
         let mut running = self.running.lock();
         running.retain(|_, cancel| !cancel.is_closed());
         let Some(id) = message.request_id().map(str::to_owned) else {
@@ -122,10 +125,12 @@ impl Dispatcher {
             }
             return stream::empty().boxed();
         };
+
         if running.len() >= REQUESTS_MAX {
             let error = ApiError::new(Code::LimitReached, "too many requests at once");
             return stream::iter([Message::failure(&id, &error)]).boxed();
         }
+
         let mut cancelled = running.entry(id.clone()).or_default().subscribe();
         let request = Request {
             id,

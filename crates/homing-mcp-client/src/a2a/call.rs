@@ -125,11 +125,13 @@ impl Call {
                 self.interface.message_request(question, stream || (is_new && self.has_streaming))
             }
         };
+
         let has_message = self.question.text.take().is_some();
         let response = match self.question.task {
             Some(_) => self.agent.send(request).await?,
             None => self.agent.begin(request, observer).await?,
         };
+
         if media_type(&response) == "text/event-stream" {
             let reply = if stream {
                 self.follow(response, None, observer).await?
@@ -138,8 +140,10 @@ impl Call {
             };
             return Ok(Ending { reply, is_streamed: stream });
         }
+
         let mut reply = self.read(response).await?;
         self.question.task = reply.task_id().map(str::to_owned);
+
         // Only a message starts a stream. Otherwise, report each change of the task as an event.
         let is_streamed = stream && !has_message;
         let mut reported = None;
@@ -149,12 +153,14 @@ impl Call {
                 reported = Some(reply.body.clone());
             }
         };
+
         on_update(&reply);
         if let Some(task) = &self.question.task
             && is_running(&reply)
         {
             reply = self.poll(task, on_update).await?;
         }
+
         Ok(Ending { reply, is_streamed })
     }
 
@@ -234,11 +240,13 @@ impl Call {
             let frame = frame.map_err(|e| self.agent.tunnel.broken(&e))?;
             let Some(bytes) = frame.data_ref() else { continue };
             events.push(bytes).map_err(|_| self.agent.tunnel.too_large())?;
+
             while let Some(event) = events.poll_event() {
                 let reply = Reply::read(self.interface.binding, event.data.as_bytes())?;
                 self.question.task =
                     reply.task_id().map(str::to_owned).or(self.question.task.take());
                 observer.on_event(self, &reply);
+
                 let state = reply.state();
                 if let Some(room) = &mut room {
                     let kept = ["artifact", "status", "parts"].map(|key| reply.body.get(key));
@@ -248,6 +256,7 @@ impl Call {
                 } else if state.is_some() || last.is_none() {
                     *last = Some(reply);
                 }
+
                 // A stream may stay open while its task waits for a sign-in.
                 let state = state.as_deref().and_then(TaskState::named);
                 let is_waiting = room.is_some() && state == Some(TaskState::Waiting);

@@ -67,6 +67,7 @@ async fn fetch_for_record(
         return Err(ApiError::new(Code::NotFound, format!("{peer} has no card"))
             .why("its record does not refer to one"));
     };
+
     let is_path = named.url.is_empty() || named.url.starts_with('/');
     let bytes = if is_path {
         through_tunnel(client, peer, timeout, record, &named.url).await?
@@ -74,6 +75,8 @@ async fn fetch_for_record(
         let got = fetcher.get(&named.url).await.map_err(|e| fetch_error(&named.url, &e))?;
         got.bytes.to_vec()
     };
+
+    // The record is signed, so its digest vouches for the card wherever that came from.
     let got = HEXLOWER.encode(&Sha256::digest(&bytes));
     if got != named.sha256 {
         return Err(ApiError::new(
@@ -83,6 +86,7 @@ async fn fetch_for_record(
         .why(format!("its SHA-256 is {got}, but the record has {}", named.sha256))
         .hint("the card changed after it was published; ask its owner to publish it again"));
     }
+
     Ok(FetchedCard {
         bytes,
         identity: Some(record.public_key),

@@ -97,16 +97,21 @@ impl Reply {
             *self = event;
             return;
         }
+
+        // An update may arrive without a task before it, and needs one to apply to.
         if self.kind != Kind::Task {
             let body = json!({ "id": event.task_id(), "contextId": event.context_id() });
             *self = Self { kind: Kind::Task, body };
         }
+
+        // A new status replaces the old one, whose message would otherwise be lost.
         if event.kind == Kind::StatusUpdate {
             if let Some(earlier) = self.body.pointer_mut("/status/message").map(Value::take) {
                 self.remember(earlier);
             }
             return self.set("status", event.body["status"].take());
         }
+
         let new = event.body["artifact"].take();
         let Some(all) = self.body["artifacts"].as_array_mut() else {
             return self.set("artifacts", json!([new]));

@@ -25,27 +25,33 @@ impl Session {
         let mut items = Vec::new();
         let mut params = RawObject::new();
         let mut bytes = 0;
+
+        // Both pages and bytes are limited, because a server could hand out cursors for ever.
         for _ in 0..PAGES_MAX {
             let response = match self.ask(method, params.clone()).await {
                 Err(Failure::Refused(METHOD_NOT_FOUND, _)) => return Ok(items),
                 outcome => outcome?.0,
             };
+
             bytes += response.line.len();
             if bytes > LIST_BYTES_MAX {
                 break;
             }
+
             let mut page = response.to_value()["result"].take();
             let Some(Value::Array(listed)) = page.get_mut(key) else {
                 let why = format!("its list of {key} is malformed");
                 return Err(link.failure(&Value::Null, &why).into());
             };
             items.append(listed);
+
             // Servers from before MCP 2026-07-28 end a list with an empty cursor.
             match page["nextCursor"].as_str().filter(|it| self.is_stateless || !it.is_empty()) {
                 Some(cursor) => params.insert("cursor".to_owned(), raw(&cursor)),
                 None => return Ok(items),
             };
         }
+
         let message = format!("the list of {key} of {} is too long", link.name());
         Err(ApiError::new(Code::LimitReached, message).hint(self.own_entry_hint()).into())
     }
@@ -62,6 +68,7 @@ impl Session {
             ("arguments".into(), call.arguments.clone().unwrap_or_else(|| raw(&Map::new()))),
             ("_meta".into(), raw(&meta)),
         ]);
+
         let on_news = |news: News| match news {
             News::Notification(message) if message.has(Part::Progress) => {
                 progress(&message).into_iter().for_each(on_progress);
@@ -76,6 +83,7 @@ impl Session {
             }
             failure
         };
+
         for _ in 0..QUESTION_ROUNDS_MAX {
             let (response, headers) =
                 self.exchange(CALL_TOOL, params.clone(), &on_news).await.map_err(name_tool)?;
@@ -84,13 +92,18 @@ impl Session {
             if members.get("resultType").is_none_or(|it| it.get() == r#""complete""#) {
                 return Ok((result, headers));
             }
+
             // Without a question, the server only asks to be called again with its state.
             let questions = members.get("inputRequests").map(|it| serde_json::from_str(it.get()));
             let asks =
                 questions.is_some_and(|it: Result<RawObject, _>| it.is_ok_and(|it| !it.is_empty()));
-            let Some(state) = members.remove("requestState").filter(|_| !asks) else { break };
+            if asks {
+                break;
+            }
+            let Some(state) = members.remove("requestState") else { break };
             params.insert("requestState".into(), state);
         }
+
         let why = "the tool needs a client that can answer its questions";
         Err(self.board.link.failure(&Value::Null, why).hint(self.own_entry_hint()).into())
     }

@@ -117,6 +117,7 @@ impl Session {
             has_state: false,
             next_id: AtomicU64::new(0),
         };
+
         session.board.link.agent.spawn(async move {
             tokio::select! {
                 () = &mut running => return,
@@ -127,6 +128,8 @@ impl Session {
                 timeout(ASIDE_TIMEOUT, running).await.ok();
             }
         });
+
+        // Whether the server keeps state shows only in its answer to the handshake.
         session.greet(&http).await?;
         session.has_state = !session.is_stateless && http.has_state();
         Ok(session)
@@ -140,6 +143,7 @@ impl Session {
         ]);
         let outcome = self.ask(INITIALIZE, params).await;
         let (response, headers) = match outcome {
+            // A server that refuses the handshake may speak only the stateless generation.
             Err(Failure::Refused(_, error)) if error.code == Code::AgentFailed => {
                 self.is_stateless = true;
                 self.ask(DISCOVER, RawObject::new()).await.map_err(|_| error)?
@@ -155,6 +159,7 @@ impl Session {
             }
             outcome => outcome?,
         };
+
         self.greeting = response.to_value()["result"].take();
         self.board.headers.get_or_init(|| headers);
         if !self.is_stateless {

@@ -75,6 +75,7 @@ impl Transport {
     ) -> Result<(), ApiError> {
         let mut requests = BTreeMap::<String, AbortHandle>::new();
         tasks.spawn(self.clone().listen());
+
         loop {
             let letter = tokio::select! { biased;
                 Some(ended) = tasks.join_next() => {
@@ -88,12 +89,17 @@ impl Transport {
                     None => return Ok(()),
                 },
             };
+
             let message = &letter.message;
-            if let Some(why) = self.departure.get().filter(|_| letter.is_free) {
+            if let Some(why) = self.departure.get()
+                && letter.is_free
+            {
                 self.leave(Some(letter.message), why.clone()).await;
             } else if Handshake::begins(&message.seen) {
+                // This runs in the loop itself, because later messages need its session.
                 self.initialize(letter, tasks).await?;
             } else if let Some(id) = message.request_id().map(str::to_owned) {
+                // Each request has a task of its own, so that a slow one holds up no other.
                 requests.insert(id, tasks.spawn(self.clone().serve_request(letter)));
             } else {
                 // This closes the request's stream, which is how a stateless request is cancelled.
@@ -101,6 +107,7 @@ impl Transport {
                 {
                     task.abort();
                 }
+
                 // Notifications and replies are sent in order.
                 let result = self.notify(&letter).await;
                 if letter.message.response_id().is_some() && self.is_outage(&result) {
@@ -394,10 +401,12 @@ impl Transport {
         let feed = &self.session.feed;
         let mut delay = RESUME_DELAY / 2;
         let mut stream: Option<EventStream> = None;
+
         // A server has one such stream for a session, and the next leg may need it.
         while self.departure.get().is_none() {
             let mut headers = headers.clone();
             headers.extend(feed.lock().last_id.clone().map(|id| (LAST_EVENT_ID, id)));
+
             match self.get(headers).await {
                 Ok(Reply { events: Some(body), .. }) => {
                     let events = match &mut stream {
@@ -407,6 +416,7 @@ impl Transport {
                         }
                         none => none.insert(EventStream::new(body)),
                     };
+
                     // If the leg closes meanwhile, this ID would repeat events.
                     *feed.lock() = Feed { has_worked: true, last_id: None };
                     self.route.forward(events, None).await;
@@ -437,6 +447,7 @@ impl Transport {
                 }
                 _ => delay = OUTAGE.after(delay),
             }
+
             sleep(delay).await;
         }
         None

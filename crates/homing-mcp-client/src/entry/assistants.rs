@@ -68,12 +68,16 @@ impl Assistants {
         if self.ended.lock().contains(identity) {
             return Err(ApiError::new(Code::NotFound, "this session has ended"));
         }
+
         let mut table = self.table.lock();
         // Whoever greets in place of an assistant that is gone has lost nothing.
         let known = table.get(identity);
         if let Some(known) = known.filter(|it| !(greets && it.is_gone.load(Ordering::Relaxed))) {
             return Ok(Visit::new(known.clone()));
         }
+
+        // Make room, but never at the cost of an assistant with an open request. Those that are
+        // gone go first, and then the one that has been quiet longest.
         if table.len() >= ASSISTANTS_MAX {
             let idle = table.iter().filter(|(_, it)| it.presence.borrow().requests == 0);
             let oldest = idle.min_by_key(|(_, it)| {
@@ -83,12 +87,14 @@ impl Assistants {
             let oldest = oldest.ok_or_else(full)?.0.clone();
             table.remove(&oldest);
         }
+
         let entry = Entry::new(self.client.clone(), capacity, Vec::new());
         // After a 404, clients reconnect and repeat their call, as if nothing had been lost.
-        if let (Identity::Session(id), false) = (identity, greets) {
+        if !greets && let Identity::Session(id) = identity {
             entry.daemon.assume_losses();
             *entry.daemon.capabilities.lock() = capabilities_in(id).unwrap_or_default();
         }
+
         let assistant = Assistant::start(entry);
         table.insert(identity.clone(), assistant.clone());
         Ok(Visit::new(assistant))

@@ -28,6 +28,7 @@ impl Entry {
         let is_stateless = request.is_stateless();
         let takes_logs = !is_stateless || meta.contains_key("io.modelcontextprotocol/logLevel");
         let takes_questions = !is_stateless || CALLS.contains(&request.method.as_str());
+
         let mut has_asked = false;
         loop {
             let step = tokio::select! { biased;
@@ -39,10 +40,14 @@ impl Entry {
                 Step::Message(message) => message,
                 Step::Done(response) => return response,
             };
+
+            // A stateless client takes a question only as a result, and answers it by repeating the
+            // request. The work is kept until then.
             has_asked |= message.request_id().is_some();
             if has_asked && is_stateless {
                 return Ok(self.questions.suspend(&message, work));
             }
+
             if message.has(Part::Progress) {
                 // A repeated request has a token of its own.
                 let Some(token) = meta.get("progressToken") else { continue };

@@ -68,12 +68,14 @@ impl Directory {
         let mut servers = list.servers;
         // One large server must not crowd out many small ones, nor an outsider a member.
         servers.sort_by_key(|server| (!server.trusted, server.tool_count));
+
         let mut by_server = BTreeMap::<_, Vec<_>>::new();
         let mut namesakes = BTreeMap::<_, usize>::new();
         for tool in list.tools {
             *namesakes.entry(tool.name).or_default() += 1;
             by_server.entry(tool.server).or_default().extend(tool.definition);
         }
+
         let mut next = Self::default();
         let mut tools = Vec::new();
         for server in &servers {
@@ -86,6 +88,8 @@ impl Directory {
                 if next.tool_routes.contains_key(&name) {
                     continue;
                 }
+
+                // The model has to tell apart tools that have the same name on different servers.
                 if namesakes.get(&route.name) > Some(&1) {
                     name_server(&mut tool, server);
                 }
@@ -98,20 +102,26 @@ impl Directory {
             tools.extend(
                 self.standing_in(server).into_iter().map(|it| (server.trusted, it.0, it.1)),
             );
+
             next.add_offer(server, group, capacity, handles);
         }
+
         // A tool that is listed keeps its place when another server appears.
         tools.sort_by_key(|(is_trusted, name, _)| (!is_trusted, !self.tools.contains_key(name)));
+        // The entry's own tools count towards the assistant's capacity too.
         tools.truncate(capacity.tools.saturating_sub(Capacity::TOOLS_MIN));
         next.tools = tools.into_iter().map(|(_, name, tool)| (name, tool)).collect();
+
         let hidden = next.tool_routes.iter().filter(|(name, _)| !next.tools.contains_key(*name));
         next.unlisted = hidden.map(|(_, route)| route.origin.clone()).collect();
         next.unlisted
             .extend(servers.iter().filter(|it| is_unknown(it)).map(|it| it.server.clone()));
+
         // The assistant may still call these, and their server says best why that fails.
         for (name, route) in self.tool_routes.iter().take(FORMER_NAMES_MAX) {
             next.tool_routes.entry(name.clone()).or_insert_with(|| route.clone());
         }
+
         Self { servers, ..next }
     }
 

@@ -58,24 +58,28 @@ fn summary(query: &ToolQuery, list: &ToolList) -> Value {
     let (mut tools, instructions) = best(query, list);
     let others = &list.tools[tools.len()..];
     tools.extend(others.iter().map(|tool| json!({ "server": tool.server, "name": tool.name })));
+
     let (mut failed, mut answered): (Vec<_>, Vec<_>) =
         list.servers.iter().partition(|server| server.error.is_some());
     let has_hit = |server: &&ToolServer| list.tools.iter().any(|it| it.server == server.server);
     if !query.query.is_empty() && !tools.is_empty() {
         answered.retain(has_hit);
     }
+
     // Members that have come and gone must not hide a server that fails, or that was looked for.
     let text = query.query.to_lowercase();
     failed.sort_by_key(|server| {
         let is_offline = server.error.as_ref().is_some_and(|it| it.code == Code::PeerOffline);
         (!has_hit(server) && !text.contains(server.service.as_str()), is_offline)
     });
+
     let count = answered.len() + failed.len();
     answered.truncate(SERVERS_SHOWN_MAX);
     failed.truncate(if query.query.is_empty() { SERVERS_SHOWN_MAX } else { FAILURES_SHOWN_MAX });
     let shown = |all: &[&ToolServer]| -> Vec<_> {
         all.iter().map(|it| server(it, instructions.get(it.server.as_str()))).collect()
     };
+
     let for_schema = if others.is_empty() { "" } else { FOR_SCHEMA };
     let incomplete = match list.lost_fleets.join(", ") {
         _ if list.complete => String::new(),
@@ -84,6 +88,7 @@ fn summary(query: &ToolQuery, list: &ToolList) -> Value {
             " This agent is no longer a member of {lost}, so it cannot use those tools; tell the user."
         ),
     };
+
     json!({
         "notice": format!("{NOTICE}{for_schema}{incomplete}"),
         "tools": tools,

@@ -48,10 +48,12 @@ impl LocalServer for Assistants {
     fn answer(self: Arc<Self>, request: Request<Incoming>) -> BoxFuture<'static, LocalResponse> {
         async move {
             let (head, body) = request.into_parts();
+
             // A peer's page can have the gateway's own origin, and must not read the inbox.
             if head.headers.contains_key(ORIGIN) {
                 return rejection(StatusCode::FORBIDDEN, "web pages may not use this server");
             }
+
             match (&head.method, session(&head)) {
                 (&Method::GET, Some(session)) => {
                     return visit(&self, &head, &session, false).map_or_else(refusal, news);
@@ -64,6 +66,7 @@ impl LocalServer for Assistants {
                 }
                 _ => {}
             }
+
             if head.method != Method::POST {
                 let why = "this is an MCP server (Streamable HTTP); begin with a POST";
                 let mut response = rejection(StatusCode::METHOD_NOT_ALLOWED, why);
@@ -73,6 +76,7 @@ impl LocalServer for Assistants {
             if !mentions(&head.headers, CONTENT_TYPE, JSON) {
                 return rejection(StatusCode::UNSUPPORTED_MEDIA_TYPE, "send application/json");
             }
+
             let Ok(body) = Limited::new(body, MESSAGE_BYTES_MAX).collect().await else {
                 return rejection(StatusCode::PAYLOAD_TOO_LARGE, &too_large().message);
             };
@@ -90,6 +94,8 @@ async fn post(assistants: &Assistants, head: &Parts, frame: Frame) -> LocalRespo
             fault.line,
         );
     }
+
+    // `fault` has refused an empty batch, so there is a first message.
     let Frame { messages, is_batch, .. } = frame;
     let with = |method: &str| messages.iter().find(|it| it.seen.method.as_deref() == Some(method));
     let begun = with(INITIALIZE).map(|it| session_id(&it.to_value()["params"]["capabilities"]));
@@ -99,11 +105,13 @@ async fn post(assistants: &Assistants, head: &Parts, frame: Frame) -> LocalRespo
         Ok(visit) => visit,
         Err(error) => return refusal(error),
     };
+
     let dispatcher = match identity {
         Identity::Session(_) => visit.0.dispatcher.clone(),
         // Without a session, the IDs of two requests may be the same.
         Identity::Described(_) => Arc::new(Dispatcher::new(visit.0.entry.clone())),
     };
+
     let listens = with(LISTEN).is_some();
     if listens {
         visit.on_listening();
@@ -111,9 +119,14 @@ async fn post(assistants: &Assistants, head: &Parts, frame: Frame) -> LocalRespo
     let is_stateless = messages.iter().all(|it| it.seen.version.is_some());
     let may_last = listens || messages.iter().any(is_forwarded);
     let answers = stream::select_all(messages.into_iter().map(|it| dispatcher.handle(it)));
+
+    // The stream owns the visit and the dispatcher, so that both last as long as it does.
     if may_last && mentions(&head.headers, ACCEPT, EVENTS) {
         return events(answers.boxed(), (visit, dispatcher));
     }
+
+    // Plain JSON has no room for anything but responses. Only stateless requests also get their
+    // error as an HTTP status.
     let responses = answers.filter(|it| std::future::ready(it.response_id().is_some())).boxed();
     let responses: Vec<_> = responses.collect().await;
     let status = match responses.first().map(|it| it.seen.error_code.filter(|_| is_stateless)) {
@@ -122,6 +135,7 @@ async fn post(assistants: &Assistants, head: &Parts, frame: Frame) -> LocalRespo
         Some(Some(METHOD_NOT_FOUND)) => StatusCode::NOT_FOUND,
         Some(Some(_)) => StatusCode::BAD_REQUEST,
     };
+
     let lines: Vec<_> = responses.into_iter().map(|response| response.line).collect();
     let mut response = whole(status, rules::joined(&lines, is_batch));
     response.headers_mut().extend(begun.map(|id| (SESSION_ID, field_value(&id))));
@@ -178,12 +192,15 @@ fn fault(headers: &HeaderMap, frame: &Frame) -> Option<Message> {
     if let Some(defect) = &frame.defect {
         return refuse(NO_ID, PARSE_ERROR, &defect.message);
     }
+
     let messages = &frame.messages;
     if !(1..=REQUESTS_MAX).contains(&messages.len())
         || !messages.iter().all(Message::is_well_formed)
     {
         return refuse(NO_ID, INVALID_REQUEST, "expected a JSON-RPC 2.0 message");
     }
+
+    // The remaining checks apply only to stateless requests.
     let says_stateless = headers.get(VERSION).is_some_and(|it| it == STATELESS_VERSION);
     messages.iter().filter(|it| says_stateless || it.seen.version.is_some()).find_map(|message| {
         let id = message.request_id()?;
@@ -197,6 +214,7 @@ fn fault(headers: &HeaderMap, frame: &Frame) -> Option<Message> {
         if SESSION_METHODS.contains(&message.seen.method.as_deref()?) {
             return refuse(id, METHOD_NOT_FOUND, "this version of MCP has no such method");
         }
+
         let (name, _) = message
             .mirrored()
             .find(|(name, text)| !headers.get(name).is_some_and(|it| represents(it, text)))?;

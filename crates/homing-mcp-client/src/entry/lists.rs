@@ -85,11 +85,13 @@ impl Entry {
             let stuck = |_| ApiError::new(Code::Timeout, "the daemon is not responding");
             timeout(DAEMON_WAIT, self.daemon.tools(query)).await.map_err(stuck)?
         };
+
         // Without a time of its own, a query does not wait for servers that are known to be silent.
         let (mut list, mut is_cut) = match timeout(LIST_WAIT, ask(None)).await {
             Ok(list) => (list?, false),
             Err(_) => (ask(Some(Duration::ZERO)).await?, true),
         };
+
         // Some assistants never ask again, and others not before their first turn. The query that
         // follows a cut one knows which hosts have been reached.
         while is_first
@@ -99,6 +101,7 @@ impl Entry {
             sleep(LIST_WAIT / 5).await;
             (list, is_cut) = (ask(Some(LIST_WAIT)).await?, false);
         }
+
         Ok(list)
     }
 

@@ -64,6 +64,8 @@ pub(super) async fn read(client: &Client, params: &CallParams) -> Result<RawObje
         let message = format!("wait_seconds must be from 0 to {}", INBOX_WAIT_MAX.as_secs());
         ApiError::new(Code::Usage, message)
     })?;
+
+    // The assistant gives only IDs, but the daemon also needs each message's sender.
     let ids = acknowledge.unwrap_or_default();
     let all = client.inbox(None).await?.messages;
     let (done, mut unread): (Vec<_>, Vec<_>) =
@@ -73,10 +75,12 @@ pub(super) async fn read(client: &Client, params: &CallParams) -> Result<RawObje
         let named: Vec<_> = named.collect();
         client.acknowledge(named).await?;
     }
+
     if unread.is_empty() && !wait.is_zero() {
         timeout(wait, arrival(client)).await.unwrap_or(Ok(()))?;
         unread = client.inbox(None).await?.messages;
     }
+
     let count = unread.len();
     let messages = fitting(unread);
     let inbox = Inbox {

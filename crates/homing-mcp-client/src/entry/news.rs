@@ -84,8 +84,10 @@ impl Entry {
     ) -> Response {
         let mut wanted: Map<String, Value> =
             member(&request.params, "notifications").unwrap_or_default();
-        wanted.retain(|key, value| *value != false && TOPICS.iter().any(|it| it.0 == key));
+        wanted.retain(|key, value| *value != false && TOPICS.iter().any(|topic| topic.0 == key));
         let uris = wanted.get(UPDATES).and_then(Value::as_array).cloned().unwrap_or_default();
+
+        // Follow before subscribing, so that an update which comes at once is not lost.
         let mut notifications = self.follow();
         let mut granted = Vec::new();
         for uri in uris {
@@ -95,20 +97,24 @@ impl Entry {
             }
         }
         wanted.entry(UPDATES).and_modify(|uris| *uris = json!(granted));
+
+        // The client learns what was granted before it gets the first notification.
         let id = raw(&serde_json::from_str::<Value>(&request.id).unwrap_or_default());
         let mark = |object: &mut RawObject| add_meta(object, SUBSCRIPTION_ID, &id);
         let mut accepted = object(&json!({ "notifications": wanted }));
         mark(&mut accepted);
         reporter.report(notification("notifications/subscriptions/acknowledged", &accepted));
+
         while let Some(message) = notifications.next().await {
             let topic = TOPICS.iter().find(|it| message.seen.method.as_deref() == Some(it.1));
             let params: Value = part(&message.line, "params").unwrap_or_default();
-            if topic.is_some_and(|it| wanted.contains_key(it.0))
+            if topic.is_some_and(|topic| wanted.contains_key(topic.0))
                 && params.get("uri").is_none_or(|uri| granted.contains(uri))
             {
                 reporter.report(with_params(&message, mark));
             }
         }
+
         let mut result = RawObject::new();
         mark(&mut result);
         Ok(result)
