@@ -123,6 +123,7 @@ impl Responder {
         if query.query_class() != DNSClass::IN {
             return plain(ResponseCode::Refused).why(NOT_AUTHORITATIVE, "only class IN is served");
         }
+
         match asked(query.name()) {
             QueryName::Outside => plain(ResponseCode::Refused)
                 .why(NOT_AUTHORITATIVE, "only agent.internal and fd00::/8 are answered here"),
@@ -130,9 +131,11 @@ impl Responder {
                 RecordType::SOA => Reply::record(start_of_authority(zone)),
                 _ => Reply::no_data(zone),
             },
+            // NXDOMAIN would tell a resolver that no name below this one exists either (RFC 8020).
             QueryName::Between(zone) => Reply::no_data(zone),
             QueryName::Nothing(zone) => Reply::nothing(zone),
             QueryName::Agent(peer) => self.forward(query, peer).await,
+            // Two labels are either MEMBER.FLEET or SERVICE.AGENT.
             QueryName::MemberOrService(name) => match self.is_fleet(name.fleet.clone()).await {
                 true => self.forward(query, PeerRef::Member(name)).await,
                 false => self.forward(query, PeerRef::Name(name.fleet)).await,

@@ -36,6 +36,7 @@ pub(super) async fn run(
         tokio::select! {
             record = gossiped.recv() => match record {
                 Ok(first) => {
+                    // Take what else is waiting, so that a burst is stored together.
                     let mut batch = vec![first];
                     for _ in 0..gossiped.len().min(PAGE) {
                         match gossiped.try_recv() {
@@ -48,6 +49,7 @@ pub(super) async fn run(
                 Err(RecvError::Lagged(_)) => resync_tick.reset_immediately(),
                 Err(RecvError::Closed) => return,
             },
+
             event = events.recv() => match event {
                 Ok(event) if event.kind == "published" => own(&agent, &registry).await,
                 Err(RecvError::Closed) => return,
@@ -60,6 +62,7 @@ pub(super) async fn run(
                 Err(RecvError::Lagged(_)) => resync_tick.reset_immediately(),
                 Ok(_) => {}
             },
+
             () = recovered.notified() => resync_tick.reset_immediately(),
             _ = resync_tick.tick() => everything(&agent, &registry).await,
         }

@@ -24,18 +24,22 @@ pub fn add_fleet(
     roster: &[RosterEntry],
 ) {
     members.fleets.insert(fleet.ledger.id(), fleet.ledger.clone());
+
     let holders = roster.iter().filter(|entry| entry.holds_name).map(|entry| &entry.membership);
     let holders: BTreeMap<_, &Membership> = holders.map(|it| (&it.name, it)).collect();
+
     for entry in roster {
         let membership = &entry.membership;
         if fleet.ledger.check(now.wall, membership).is_err() {
             continue;
         }
+
         // A member in another role has not taken over the work, only the name.
         let successor = holders
             .get(&membership.name)
             .filter(|holder| membership.role().is_replaceable_by(holder.role()));
         let is_replaced = membership.name.is_some() && !entry.holds_name && successor.is_some();
+
         let offered = entry.record.iter().flat_map(|record| &record.services).cloned();
         let (allowed, denied): (Vec<_>, Vec<_>) =
             offered.partition(|service| may_use(agent, now, fleet, membership, service));

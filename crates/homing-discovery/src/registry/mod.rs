@@ -122,6 +122,7 @@ impl BoundRegistry {
         };
         let settings = settings(&self.wanted, self.facts.url.clone());
         let registry = Registry::new(self.storage, network, Fetcher::new(fetcher), settings);
+
         let recovered = Arc::new(tokio::sync::Notify::new());
         let mut side = vec![
             task::spawn(announcing),
@@ -130,6 +131,8 @@ impl BoundRegistry {
             task::spawn(feed::deliver(messages, registry.clone())),
             task::spawn(registry.clone().follow_mesh()),
         ];
+
+        // The TCP listener works without the tunnel service, so a failure here is only a warning.
         let served = registry.clone();
         let answer = move |stream: Stream| {
             let (peer, registry) = (stream.peer(), served.clone());
@@ -141,6 +144,8 @@ impl BoundRegistry {
             }
             Err(error) => tracing::warn!(%error, "cannot serve the registry to peers"),
         }
+
+        // The other tasks run until the open requests have drained.
         let serving = http::serve(self.listener, registry.clone(), agent.ended());
         task::spawn(async move {
             serving.await;
