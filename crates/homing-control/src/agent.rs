@@ -146,6 +146,7 @@ impl AgentHandle {
         if let Some(error) = self.version_error(subject, failure).await {
             return Some(error);
         }
+
         let now = self.now();
         let view = match *failure {
             Failure::Superseded { .. } => {
@@ -170,6 +171,7 @@ impl AgentHandle {
                 .filter(|view| view.record.as_ref().is_some_and(Record::is_retirement))?,
             _ => return None,
         };
+
         problem::keys::of_peer(subject, &view)
     }
 

@@ -163,8 +163,10 @@ impl Decisions {
         if self.answer(question.clone()).is_some() {
             return;
         }
+
         let now = self.clock.now();
         let end = Now { mono: now.mono.after(LIFETIME), wall: now.wall.after(LIFETIME) };
+
         // The command may have waited, so its endpoint or name can have another owner by now.
         let (peer, service, at_first, at_end) = match (&question, answer) {
             (Question::Authorize(endpoint, service), &Answer::Authorized { peer })
@@ -181,10 +183,14 @@ impl Decisions {
             }
             _ => return,
         };
+
+        // Access can end with time alone, which no input announces, so it must hold at both ends of
+        // the entry's life.
         let is_allowed = at_first.verdict == Verdict::Allow && at_end.verdict == Verdict::Allow;
         if !is_allowed || at_first.permit != at_end.permit {
             return;
         }
+
         let is_incoming = matches!(question, Question::Authorize(..));
         let permit = Entry::Permit(Arc::new(at_first.permit));
         self.write(now, Key::Permit { peer, service, is_incoming }, permit);

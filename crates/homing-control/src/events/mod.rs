@@ -143,6 +143,7 @@ fn describe(event: &Event, who: &dyn Fn(&NodeId) -> PeerSummary) -> EventParts {
         let message = text(&peer.label());
         (kind, Some(peer), message, detail)
     };
+
     match event {
         Event::PeerConnected { peer, .. } => {
             about("peer_connected", peer, &|p| format!("{p} is connected"), json!({}))
@@ -234,6 +235,7 @@ fn describe_message(event: &MessageEvent, who: &dyn Fn(&NodeId) -> PeerSummary) 
         let message = format!("{text} {}", peer.label());
         (kind, Some(peer), message, detail)
     };
+
     match event {
         MessageEvent::Arrived(message) => {
             let detail = json!({"id": message.parcel.id, "topic": message.parcel.topic});
@@ -303,6 +305,7 @@ fn describe_fleet(event: &FleetEvent, who: &dyn Fn(&NodeId) -> PeerSummary) -> E
             ("fleet_keys_changed", None, json!({"key": key, "change": event.change.label()}))
         }
     };
+
     detail["fleet"] = json!(event.name);
     (kind, peer, format!("fleet {}: {}", event.name, event.change), detail)
 }

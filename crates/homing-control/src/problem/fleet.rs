@@ -62,6 +62,7 @@ pub fn of_membership(me: NodeId, fleet: &Name, error: &FleetError) -> ApiError {
     let new_token = format!(
         "on the machine with the fleet key: homing fleet invite {fleet}; then here: {HOMING} fleet join TOKEN"
     );
+
     let (code, message, hint) = match error {
         E::InvitationExpired { .. } => (
             Code::InvitationInvalid,
@@ -100,6 +101,8 @@ pub fn of_membership(me: NodeId, fleet: &Name, error: &FleetError) -> ApiError {
         ),
         _ => (Code::NotAMember, format!("this agent is not a member of fleet {fleet}"), new_token),
     };
+
+    // An invitation also looks expired to a clock that is wrong, so the reader is shown the clock.
     let why = match error {
         E::InvitationExpired { .. } => {
             format!("{error}, and this machine's clock says {}", homing_os::clock::wall())

@@ -288,6 +288,7 @@ fn not_trusted(what: &str, state: TrustState) -> ApiError {
         ),
         _ => (format!("{what} is not a trusted peer"), handshake),
     };
+
     let code = if state == TrustState::Expired { Code::TrustExpired } else { Code::PeerNotTrusted };
     ApiError::new(code, message).hint(hint)
 }
