@@ -163,11 +163,14 @@ impl Target {
             // An error about a missing directory would repeat a password.
             return check_url(text).map(|()| Self::Url { url: text.to_owned() });
         }
+
+        // A directory comes before HOST:PORT, because a path may contain a colon.
         let path = base.join(text);
         let named = !text.is_empty() && path.is_dir();
         if text.contains('/') || [".", ".."].contains(&text) || named {
             return Ok(Self::Directory { path });
         }
+
         match text.rsplit_once(':') {
             Some((port, _)) if port.parse::<u16>().is_ok_and(|port| port > 0) => {
                 Err(ApiError::new(Code::Usage, format!("{text:?} is not a valid target"))

@@ -56,6 +56,8 @@ fn describe(operation: &Operation, signature: &Signature, schemas: &mut Schemas)
     if !parameters.is_empty() {
         described["parameters"] = parameters.into();
     }
+
+    // The table names the request's type only as text, which nothing else ties to the signature.
     let body = signature.body.map(|schema| schema(schemas));
     let body_name = body.as_ref().and_then(|body| body["$ref"].as_str()?.rsplit('/').next());
     assert_eq!(body_name, operation.request, "the request of {}", signature.id);
@@ -63,6 +65,7 @@ fn describe(operation: &Operation, signature: &Signature, schemas: &mut Schemas)
         described["requestBody"] =
             json!({"required": true, "content": {"application/json": {"schema": schema}}});
     }
+
     let mut results = signature.results.iter().map(|(name, schema)| (*name, schema(schemas)));
     let (status, success) = match operation.kind {
         Kind::Json => {

@@ -196,11 +196,14 @@ impl Secrets {
         let Some((scheme, rest)) = text.split_once("://") else { return self.hide(text) };
         let (authority, rest) = rest.split_at(rest.find(['/', '?', '#']).unwrap_or(rest.len()));
         let (login, host) = authority.rsplit_once('@').unwrap_or(("", authority));
+
         // An unescaped `/` in a password makes its first part look like a port.
         let may_be_password = host.contains(':') && rest.replace("/@", "").contains('@');
         if (may_be_password && !scheme.starts_with("http")) || !shapes::is_host(host) {
             return format!("{scheme}://{}", self.hide(text));
         }
+
+        // A user name without a password may itself be a token.
         let login = match login.split_once(':') {
             _ if login.is_empty() => String::new(),
             Some((user, password))
@@ -214,6 +217,8 @@ impl Secrets {
             None if reader == Reader::Owner && is_plain(login) => format!("{login}@"),
             None => self.hide(login) + "@",
         };
+
+        // A path can hold a secret of any shape, so others see none of it.
         let rest = match reader {
             Reader::Others if rest.len() > 1 => format!("/{HIDDEN}"),
             _ => self.hide_path_and_query(rest),

@@ -35,12 +35,14 @@ pub fn list(trust: &TrustList, me: NodeId, fleet: Option<&Name>) -> Vec<Exceptio
         let Some(fleet) = shared.find(|name| fleet.is_none_or(|wanted| wanted == *name)) else {
             continue;
         };
+
         let peer = entry.peer.label();
         let mut add = |whose: String, allowed: String, exceeds: bool, remedy: String| {
             let verb = if exceeds { "goes beyond" } else { "will not follow changes to" };
             let text = format!("{whose} {verb} the policy of fleet {fleet} (allowed: {allowed})");
             found.push(Exception { exceeds, text, remedy });
         };
+
         if let (Some(ours), Some(GrantEffect::BeyondPolicy)) = (&entry.ours, standing.ours) {
             add(
                 format!("this agent's grant to {peer}"),
@@ -49,6 +51,7 @@ pub fn list(trust: &TrustList, me: NodeId, fleet: Option<&Name>) -> Vec<Exceptio
                 format!("{HOMING} trust reset {}", entry.peer.node_id.fmt_short()),
             );
         }
+
         // The peer's grant is in force only while this agent consents too.
         if let (Some(theirs), Some(GrantEffect::BeyondPolicy)) = (&entry.theirs, standing.theirs)
             && entry.trust.state == TrustState::Mutual
@@ -62,5 +65,6 @@ pub fn list(trust: &TrustList, me: NodeId, fleet: Option<&Name>) -> Vec<Exceptio
             );
         }
     }
+
     found
 }
