@@ -53,6 +53,8 @@ impl CallCounts {
 
     pub(crate) fn write(&self, text: &mut Text) {
         let table = self.table.lock();
+        // The text format keeps a metric's samples together, so the series are walked once for
+        // each.
         let mut all = Vec::new();
         for (service, kinds) in &table.services {
             for ((direction, kind), series) in kinds {
@@ -64,6 +66,7 @@ impl CallCounts {
                 all.push((labels, *direction, series));
             }
         }
+
         // These exist from the start, because `increase` misses the first value of a new series.
         text.head("call_outcomes_total", "counter", "Calls of all services and kinds.");
         for direction in [Direction::In, Direction::Out] {
@@ -74,6 +77,7 @@ impl CallCounts {
                 text.sample("call_outcomes_total", &labels, total);
             }
         }
+
         text.head("calls_total", "counter", "Calls that have ended.");
         for (labels, _, series) in &all {
             for outcome in OUTCOMES {
@@ -81,6 +85,7 @@ impl CallCounts {
                 text.sample("calls_total", &labels, series.count(outcome));
             }
         }
+
         text.head("call_bytes_received_total", "counter", "Bytes received in ended calls.");
         for (labels, _, series) in &all {
             text.sample("call_bytes_received_total", labels, series.received_bytes);
@@ -89,6 +94,7 @@ impl CallCounts {
         for (labels, _, series) in &all {
             text.sample("call_bytes_sent_total", labels, series.sent_bytes);
         }
+
         text.head("call_duration_seconds", "histogram", "Duration of calls that were not refused.");
         for (labels, _, series) in &all {
             series.write_histogram(text, labels);

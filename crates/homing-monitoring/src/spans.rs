@@ -102,6 +102,7 @@ fn attributes(call: &Call, error: Option<&str>) -> Vec<Value> {
     let url =
         host.as_ref().zip(call.path.as_ref()).map(|(host, path)| format!("http://{host}{path}"));
     let rpc_code = call.rpc_code.map(|code| code.to_string());
+
     let mut attributes = strings(&[
         ("http.request.method", http_method.map(|_| known.unwrap_or("_OTHER"))),
         ("http.request.method_original", http_method.filter(|_| known.is_none())),
@@ -127,6 +128,7 @@ fn attributes(call: &Call, error: Option<&str>) -> Vec<Value> {
         ("homing.route", call.route.map(CallRoute::label)),
         ("homing.task.id", call.task.as_deref()),
     ]);
+
     let numbers = [
         ("http.response.status_code", call.status.map(u64::from)),
         ("server.port", host.map(|_| HTTP_PORT)),
@@ -136,6 +138,7 @@ fn attributes(call: &Call, error: Option<&str>) -> Vec<Value> {
     attributes.extend(numbers.into_iter().filter_map(|(key, number)| {
         Some(json!({ "key": key, "value": { "intValue": number?.to_string() } }))
     }));
+
     attributes
 }
 

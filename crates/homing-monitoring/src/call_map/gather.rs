@@ -104,20 +104,28 @@ impl Gatherer {
         let asked = plan.members.iter().filter(|member| member.obstacle.is_none());
         let asked = asked.map(|member| member.agent.node_id).filter(|peer| *peer != me);
         let asked: Vec<_> = asked.take(MEMBERS_MAX).collect();
+
+        // The earlier answers stand until new ones arrive, so that the map is not empty meanwhile.
         let mut answers = last.map_or_default(|last| last.answers.lock().clone());
         answers.retain(|peer, _| asked.contains(peer));
         let (answers, next_at) = (Mutex::new(answers), watch::Sender::new(None));
         let round = Arc::new(Round { topic, plan, answers, next_at });
+
         let mut rounds = self.rounds.lock();
         rounds.retain(|other| other.topic != topic);
         rounds.insert(0, round.clone());
         rounds.truncate(CACHED_MAX);
         drop(rounds);
+
         let (rounds, fetches, running) = (self.rounds.clone(), self.fetches.clone(), round.clone());
         self.own.dialer.agent.spawn(async move {
             join_all(asked.iter().map(|peer| running.ask(&dialer, &fetches, *peer))).await;
+
+            // The pause grows with the number of members, which bounds the rate of requests.
             let pause = PAUSE_PER_MEMBER * asked.len() as u32;
             running.next_at.send_replace(Some(dialer.agent.clock.mono().after(pause)));
+
+            // A weak reference lets a round that is replaced be freed during the sleep.
             let ended = Arc::downgrade(&running);
             drop(running);
             tokio::time::sleep(pause + CACHE_AGE_MAX).await;
@@ -131,9 +139,10 @@ impl Gatherer {
         let (mut map, mut edges) = (CallMap::default(), Edges::default());
         (map.window_s, map.answered) = (window.as_secs(), 1);
         edges.add(me, &self.own.rows(window));
+
         let answers = round.answers.lock().clone();
         for Member { agent, obstacle } in
-            round.plan.members.iter().filter(|m| m.agent.node_id != me)
+            round.plan.members.iter().filter(|member| member.agent.node_id != me)
         {
             let unasked = Err(obstacle.unwrap_or("not_asked"));
             match answers.get(&agent.node_id).cloned().unwrap_or(unasked) {
@@ -147,6 +156,7 @@ impl Gatherer {
                 }
             }
         }
+
         let known = round.plan.members.iter().map(|member| (member.agent.node_id, &member.agent));
         let known: BTreeMap<_, _> = known.collect();
         let describe = |node_id| match known.get(&node_id) {
@@ -154,6 +164,8 @@ impl Gatherer {
             None => MapAgent { node_id, name: None, tags: Vec::new() },
         };
         edges.finish(&mut map, describe);
+
+        // Only the lender reports a share, so there are no two views to merge.
         let reports = answers.iter().filter_map(|(member, it)| Some((*member, it.as_ref().ok()?)));
         for (lender, rows) in reports.chain([(me, &own_shares)]) {
             map.shares.extend(rows.iter().filter_map(|row| {
@@ -162,6 +174,7 @@ impl Gatherer {
                 Some(MapShare::new(describe(lender), describe(row.peer), service, expires))
             }));
         }
+
         map.truncated |= row_count(&answers) >= GATHERED_ROWS_MAX;
         map
     }
@@ -180,10 +193,15 @@ impl Round {
         let reply =
             async { reports::fetch::<Vec<Row>>(dialer.open_card(peer).await?, &path).await };
         let reply = Box::pin(reply).await;
+
+        // The peer's earlier rows are removed first, so that they do not count against its new
+        // ones.
         let mut answers = self.answers.lock();
         answers.remove(&peer);
         let answer = match reply {
             Ok(Some(mut rows)) => {
+                // A peer chooses what it sends, so its rows and tools share a limit with all
+                // others.
                 let room = GATHERED_ROWS_MAX.saturating_sub(row_count(&answers));
                 rows.truncate(room.min(ROWS_MAX));
                 let mut room = (room - rows.len()).min(ROWS_MAX);

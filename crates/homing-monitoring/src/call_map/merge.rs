@@ -48,6 +48,7 @@ impl Edges {
     pub(super) fn finish(self, map: &mut CallMap, describe: impl Fn(NodeId) -> MapAgent) {
         for ((from, to, service, tool), (counts, rule)) in self.0 {
             let Counts { streams, requests, withheld, upkeep } = counts;
+            // A stream can carry many requests. Where those were seen, they count in its place.
             let has_requests = requests.served + requests.denied + requests.failed + upkeep > 0;
             let edge = CallEdge {
                 from: describe(from),
@@ -59,6 +60,7 @@ impl Edges {
                 total_bytes: streams.bytes.max(requests.bytes),
                 rule,
             };
+
             match tool {
                 // A search for tools asks every server for its list, which is not a call.
                 _ if edge.served + edge.denied + edge.failed == 0 => {}
@@ -66,6 +68,8 @@ impl Edges {
                 None => map.edges.push(edge),
             }
         }
+
+        // The order decides which edges survive the limit.
         let rank = |edge: &CallEdge| {
             (edge.denied == 0, edge.failed == 0, Reverse(edge.served + edge.denied))
         };

@@ -249,11 +249,14 @@ impl Summary {
                 Row { peer, direction, service, counts, rule, tools: Vec::new(), share: None },
             );
         }
+
         for (peer, (direction, service, name), counts, rule) in self.tools.within(now, window) {
             if let Some(row) = rows.get_mut(&(peer, direction, service)) {
                 row.tools.push(ToolRow { name, requests: counts.requests, rule });
             }
         }
+
+        // A stream is recorded only when it ends, so a long one would be missing until then.
         for call in open {
             let Some((peer, service)) = subject(call) else { continue };
             let direction = call.direction;
@@ -270,6 +273,7 @@ impl Summary {
             };
             rows.entry(key).or_insert(blank).counts.streams.served += 1;
         }
+
         rows.into_values().take(ROWS_MAX).collect()
     }
 }
