@@ -165,6 +165,8 @@ fn main() -> anyhow::Result<ExitCode> {
             if let Some(file) = file {
                 let file = scenario_file::locate(&file);
                 let text = scenario_file::read(&file)?;
+
+                // A file that names another world is run by the model of that protocol.
                 if let Some(kind) = scenario_file::world_kind(&text) {
                     anyhow::ensure!(
                         !trace && canary.is_none() && world.agents.is_none(),
@@ -174,8 +176,10 @@ fn main() -> anyhow::Result<ExitCode> {
                     println!("{}", report.with_context(|| format!("in {}", file.display()))?);
                     return Ok(ExitCode::SUCCESS);
                 }
+
                 world.scenario = file.to_string_lossy().into_owned();
             }
+
             anyhow::ensure!(changes.is_empty(), "--set only applies to DHT and gossip scenarios");
             let (outcome, played) = run_with(&world.scenario()?, seed, canary, trace);
             for line in played.history.iter().flatten() {
@@ -187,6 +191,7 @@ fn main() -> anyhow::Result<ExitCode> {
         Command::Sweep { first_seed, seeds, world, jobs } => {
             let start = Instant::now();
             let outcomes = sweep(&world.scenario()?, first_seed, seeds, jobs);
+
             for outcome in outcomes.iter().filter(|o| world.json || !o.passed()) {
                 show(outcome, world.json)?;
             }
@@ -196,6 +201,7 @@ fn main() -> anyhow::Result<ExitCode> {
             outcomes
         }
     };
+
     for failed in outcomes.iter().filter(|outcome| !outcome.passed()) {
         eprintln!("{}", failed.reproduce());
     }

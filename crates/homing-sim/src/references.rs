@@ -238,10 +238,12 @@ impl Network {
             references: References::new(settings, key, false, disk, random.bytes(), now),
             purposes: BTreeMap::new(),
         });
+
         let is_seed = |other: &usize| *other != node && self.nodes[*other].process.is_some();
         let seeds = (FIRST_SERVER..self.nodes.len()).filter(is_seed);
         let seeds = seeds.map(|seed| self.contact(seed)).collect();
         self.command(node, None, DhtCommand::Join { seeds });
+
         for keeper in self.keepers() {
             match node {
                 OWNER => self.link(OWNER, keeper),
@@ -249,6 +251,8 @@ impl Network {
                 _ => {}
             }
         }
+
+        // Only servers come and go at random. Their sessions are exponentially distributed.
         if serves {
             let mean_us = HOUR_US as f64 / self.scenario.turnover;
             let session_us = mean_us * -(1.0 - self.world.random.unit()).ln();
@@ -333,6 +337,8 @@ impl Network {
                 self.send(Event::Note { to: to.expect("a simulated peer"), from: node, note });
             }
             ReferencesOutput::Put(reference) => {
+                // As in the core, a reference is stored with and without its binding, and only the
+                // result of the bound one is reported.
                 for value in [reference.unbound(), *reference] {
                     let slot = Slot::reference(&value);
                     let purpose = value.binding.is_some().then_some(Purpose::Store(slot));

@@ -142,21 +142,26 @@ impl Mesh {
         {
             return RunIx(there);
         }
+
         let ix = RunIx(self.runs.len());
         let identity = &mut self.identities[agent.0];
         identity.run = Some(ix);
         identity.host = host;
+
         let run = self.new_run(agent, takeover);
         self.endpoints
             .insert(run.front, (ix, if run.two_doors() { Door::Front } else { Door::Main }));
         self.endpoints.insert(run.main, (ix, Door::Main));
         self.sockets.insert(run.socket, ix);
         self.runs.push(run);
+
+        // The run is registered first, because the steps below look it up by its index.
         self.attach(ix, Duration::from_millis(20));
         self.world.later(Duration::from_millis(2), Event::Facts(ix));
         self.world.later(Duration::from_millis(1_500), Event::Review(ix));
         self.open_log(ix);
         self.join_fleet(ix);
+
         if let Some(relay) = self.identities[agent.0].serves {
             self.relay_returns(relay);
         }
@@ -164,24 +169,31 @@ impl Mesh {
     }
 
     fn new_run(&mut self, agent: AgentIx, takeover: bool) -> Run {
+        // An agent with one door uses the same endpoint for both.
         let front = InstanceId(self.world.random.bytes());
         let identity = &self.identities[agent.0];
         let one_door = identity.relays.is_empty() || identity.serves.is_some();
         let main = if one_door { front } else { InstanceId(self.world.random.bytes()) };
         let settings = self.settings(agent, front, main, takeover);
         let seed = self.world.random.bytes();
+
         let identity = &self.identities[agent.0];
         let (host, port, key) = (identity.host, identity.port, identity.key.clone());
+
+        // A home belongs to an agent on one host, so a run on a new host starts with an empty store
+        // unless one was copied there.
         let mut stored = self.homes.entry((agent, host)).or_default().stored();
         if self.options.canary == Some(Canary::ForgetCertificates) {
             stored.records.retain(|record| record.certificate().is_none());
         }
+
         let now = self.network.host(host).clock.now(self.now());
         let process = if identity.hostile {
             Process::Hostile(Box::new(Hostile::new(key, front)))
         } else {
             Process::Agent(Box::new(Agent::new(settings, key, stored, seed, now)))
         };
+
         Run {
             agent,
             node_id: self.id(agent),
@@ -222,10 +234,13 @@ impl Mesh {
         takeover: bool,
     ) -> Settings {
         let identity = &self.identities[agent.0];
+
+        // A relay is public, and needs no relay itself.
         let relays = match identity.serves {
             Some(_) => Vec::new(),
             None => identity.relays.iter().map(|r| self.relays[r.0].reference.clone()).collect(),
         };
+
         Settings {
             name: Some(identity.name.clone()),
             instance,

@@ -211,30 +211,38 @@ impl Mesh {
         let (at_a, at_b) = (state(a, ib), state(b, ia));
         let mutual = at_a == TrustState::Mutual;
         let named = format!("agents {} and {} (runs {}, {})", pair.a.0, pair.b.0, a.0, b.0);
+
+        // Both cores and both stores must agree, whether or not there is trust.
         if mutual != (at_b == TrustState::Mutual) {
             return Err(format!("{named}: trust is one-sided: {at_a:?} and {at_b:?}"));
         }
         if self.trusts(a, ib) != mutual || self.trusts(b, ia) != mutual {
             return Err(format!("{named}: a store disagrees with its core ({at_a:?}, {at_b:?})"));
         }
+
         if !pair.ended && !mutual {
             let what = if pair.established { "was lost" } else { "was never established" };
             return Err(format!("{named}: trust {what}: {at_a:?} and {at_b:?}"));
         }
+
         let revoked = matches!(at_a, TrustState::RevokedByUs | TrustState::RevokedByPeer);
         if revoked && self.open_streams(ia, ib) > 0 {
             return Err(format!("{named}: a stream outlived the trust"));
         }
+
+        // Only peers that trust each other have to be linked.
         if !mutual {
             return Ok(());
         }
         let Some(link) = self.linked_runs(a, b) else {
             return Err(format!("{named}: not linked"));
         };
+
         let proven = |run, peer| views.peers.get(&(run, peer)).is_some_and(|v| !v.links.is_empty());
         if !proven(a, ib) || !proven(b, ia) {
             return Err(format!("{named}: linked, but not proven on both sides"));
         }
+
         if self.could_punch(a, b) && !self.links[link.0].paths.direct {
             return Err(format!("{named}: relayed although a direct path is possible"));
         }

@@ -64,6 +64,9 @@ impl Hostile {
     fn hello(&mut self, now: Now, archive: &Archive, rng: &mut Random) -> Vec<u8> {
         let hour = 3_600_000;
         let mut proof = None;
+
+        // Five cases in eight are invalid: an expired record, one from the future, a damaged one,
+        // and a replayed one without or with a proof.
         let record = match rng.below(8) {
             0 => self.record(Wall(now.wall.0 - 48 * hour)),
             1 => self.record(Wall(now.wall.0 + hour)),
@@ -78,6 +81,7 @@ impl Hostile {
             }
             _ => self.record(now.wall),
         };
+
         let public = Some(rng.chance(500));
         let hello = Hello {
             version: MESH_VERSION,

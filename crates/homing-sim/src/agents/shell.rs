@@ -78,6 +78,7 @@ impl Mesh {
     pub(crate) fn perform(&mut self, run: RunIx, output: Output) {
         self.trace_output(run, &output);
         self.check_thief_is_refused(run, &output);
+
         match output {
             Output::Persist(batch) => self.persist(run, batch),
             Output::Dial { dial, target } => self.start_dial(run, dial, target),
@@ -327,6 +328,7 @@ impl Mesh {
         let now = self.now();
         let (agent, socket) = (self.runs[run.0].agent, self.runs[run.0].socket);
         let kind = self.network.kind(socket.host);
+
         let configured = &self.identities[agent.0].relays;
         let reached: Vec<_> =
             configured.iter().copied().filter(|relay| self.attached(run, *relay)).collect();
@@ -334,12 +336,15 @@ impl Mesh {
         let first = self.runs[run.0].since.after(Duration::from_millis(20)) > now;
         let named = if reached.is_empty() { configured.clone() } else { reached.clone() };
         let relays = named.iter().map(|r| self.relays[r.0].reference.clone()).collect();
+
+        // A run that has only just started has measured nothing, and knows only its local address.
         let direct = match (kind.udp(), first) {
             (false, _) => Vec::new(),
             (true, true) => vec![self.network.local(socket)],
             (true, false) => self.network.candidates(now, socket),
         };
         let measured = |value| (!first).then_some(value);
+
         EndpointFacts {
             relays,
             direct,

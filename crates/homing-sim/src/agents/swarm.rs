@@ -237,10 +237,12 @@ impl<'s> Swarm<'s> {
     }
 
     fn plan_fault(&mut self, mesh: &mut Mesh, when: Duration, fault: Fault) {
+        // Every fault draws all four values, so that its kind does not shift the later draws.
         let victim = self.rng.pick(&self.agents);
         let pause = self.rng.between(Duration::from_millis(50), Duration::from_secs(4));
         let kind = self.rng.pick(&self.networks);
         let number = self.rng.number();
+
         match fault {
             Fault::MoveIdentityOnly => {
                 if self.may_wipe(victim) {
@@ -355,9 +357,11 @@ fn apply_fault(
     kind: NatKind,
     number: u64,
 ) {
+    // An earlier fault may have stopped the victim since this one was planned.
     if !mesh.any_run(victim) {
         return;
     }
+
     let host = mesh.identities[victim.0].host;
     match fault {
         Fault::Kill => mesh.restart(victim, pause),

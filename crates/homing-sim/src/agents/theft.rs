@@ -121,11 +121,16 @@ impl Mesh {
 
     /// Checks that an informed run does nothing with the thief but turn him away.
     pub(super) fn check_thief_is_refused(&mut self, run: RunIx, output: &Output) {
-        let Some(theft) = self.theft.as_ref().filter(|_| self.is_informed(run)) else { return };
+        let Some(theft) = self.theft.as_ref() else { return };
+        if !self.is_informed(run) {
+            return;
+        }
+
         let (thief, state) = (&self.runs[theft.thief.0], &self.runs[run.0]);
         let is_his = |link: &LinkId| {
             state.links.get(link).is_some_and(|ix| self.links[ix.0].far_end(run).run == theft.thief)
         };
+
         let follows = match output {
             Output::Admit { endpoint, .. }
             | Output::Dial { target: DialTarget::Endpoint { endpoint, .. }, .. } => {
@@ -158,6 +163,7 @@ impl Mesh {
             },
             _ => false,
         };
+
         if follows {
             self.found(run, format!("a stolen key was followed: {output:?}"));
         }

@@ -116,6 +116,7 @@ impl<'a> Work<'a> {
 
     fn run(&mut self, workload: Workload) {
         self.slow_down(workload);
+
         match workload {
             Workload::FanOut => {
                 for worker in &self.workers {
@@ -124,6 +125,8 @@ impl<'a> Work<'a> {
             }
             Workload::FanIn => self.call_hub_within(Duration::ZERO),
             Workload::Restart => {
+                // The calls are spread out, so that they meet the hub before, during and after its
+                // restart.
                 self.call_hub_within(2 * SECOND);
                 self.call_hub_within(6 * SECOND);
                 self.mesh.run_for(SECOND);
@@ -155,6 +158,7 @@ impl<'a> Work<'a> {
                 work.admin.add_rule(work.mesh, rule)
             }),
         }
+
         // The requests that are planned for this moment count too.
         self.mesh.run_for(PACE);
     }

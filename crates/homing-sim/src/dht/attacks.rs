@@ -107,8 +107,10 @@ impl<V: SimValue> Runner<'_, V> {
         if claimants + flood == 0 {
             return;
         }
+
         let name: Name = NAME.parse().expect("a name");
         let (slot, honest) = (Slot::name(&name), self.honest());
+
         if self.scenario.flood_first {
             self.claim_by_sybils(&name, flood);
         }
@@ -120,21 +122,29 @@ impl<V: SimValue> Runner<'_, V> {
             self.claim_by_sybils(&name, flood);
         }
         self.network.run(self.scenario.heal_seconds);
+
+        // Completions of the claims are dropped. The lookups come from nodes that have claimed
+        // nothing.
         self.take_completions();
         for _ in 0..self.scenario.finds {
             let by = self.network.world.random.short_pick(&honest[claimants..]);
             self.network.command(by, Op::FindName, DhtCommand::FindValue { slot });
             self.network.run(self.scenario.find_window_seconds / self.scenario.finds as f64);
         }
+
+        // A lookup may take 30 seconds, so the last one has ended after this.
         self.network.run(31.0);
-        let agents = honest[..claimants].iter().map(|h| self.network.node(*h).agent);
+
+        // A lookup is complete only if it has found every honest claimant.
+        let agents = honest[..claimants].iter().map(|node| self.network.node(*node).agent);
         let wanted: BTreeSet<_> = agents.collect();
         let ended = self.take_completions();
-        let lookups: Vec<_> = ended.iter().filter(|e| e.op == Op::FindName).collect();
-        let complete = lookups.iter().filter(|e| match &e.outcome {
+        let lookups: Vec<_> = ended.iter().filter(|done| done.op == Op::FindName).collect();
+        let complete = lookups.iter().filter(|lookup| match &lookup.outcome {
             Outcome::Values(found) => wanted.is_subset(&found.iter().map(V::signer).collect()),
             _ => false,
         });
+
         let now = self.network.world.now();
         let held = self.network.machines().map(|dht| dht.values().find(&slot, now).count());
         self.measured.claims = Some(Claims {

@@ -126,6 +126,8 @@ impl<V: SimValue> Runner<'_, V> {
         let regions = self.network.regions.as_ref()?;
         let depths = self.network.cluster_depths();
         let split_states = split_states(&depths);
+
+        // A node's cluster is the widest region around it that counts as merged.
         let whole = |prefix: u64| {
             (0..=DEPTH_MAX).find(|d| split_states.get(&(*d, label(prefix, *d))) == Some(&false))
         };
@@ -136,6 +138,7 @@ impl<V: SimValue> Runner<'_, V> {
             *sizes.entry((at, label(*prefix, at))).or_default() += 1;
             agreeing += usize::from(at == *depth);
         }
+
         let steps = || self.network.machines().map(|dht| dht.cluster_changes());
         let smallest = sizes.values().min().copied().unwrap_or(0);
         let largest = sizes.values().max().copied().unwrap_or(0);

@@ -329,6 +329,7 @@ impl Display for Measurements {
         )?;
         let Self { contacts, size_estimate, .. } = self;
         writeln!(f, "median node: {contacts} contacts, estimates {size_estimate:.0} nodes")?;
+
         section(f, "publish", self.publish)?;
         section(f, "attack", self.attack)?;
         section(f, "find node", self.find_node)?;
@@ -351,6 +352,7 @@ impl Display for Measurements {
         section(f, "records", self.churn_placement)?;
         section(f, "upkeep", &self.churn_upkeep)?;
         section(f, "clusters", self.clusters)?;
+
         if self.diverged {
             writeln!(f, "diverged: stopped at the event limit")?;
         }

@@ -152,6 +152,8 @@ impl<'s, V: SimValue> Runner<'s, V> {
         if count == 0 {
             return;
         }
+
+        // Completions of the earlier phases must not be counted.
         self.take_completions();
         let honest = self.honest();
         for _ in 0..count {
@@ -161,20 +163,24 @@ impl<'s, V: SimValue> Runner<'s, V> {
             self.network.run(0.02);
         }
         self.network.run(10.0);
+
+        // Each result is compared with the nodes that really are the closest.
         let ended = self.take_completions();
         let (mut recalls, mut closest) = (Vec::new(), 0);
-        for e in &ended {
-            let (Op::FindNode { target }, Outcome::Nodes(nodes)) = (e.op, &e.outcome) else {
+        for lookup in &ended {
+            let (Op::FindNode { target }, Outcome::Nodes(nodes)) = (lookup.op, &lookup.outcome)
+            else {
                 continue;
             };
-            let truth = self.network.alive.closest(&target, self.scenario.k, Some(e.by));
-            let found = |h: &&u32| nodes.iter().any(|c| c.place.handle == **h);
+            let truth = self.network.alive.closest(&target, self.scenario.k, Some(lookup.by));
+            let found = |handle: &&u32| nodes.iter().any(|node| node.place.handle == **handle);
             recalls.push(truth.iter().filter(found).count() as f64 / truth.len() as f64);
             closest += usize::from(truth.first().as_ref().is_some_and(found));
         }
+
         let (recall, closest) = (mean(recalls), ratio(closest, count));
         let (hops, (requests, latency_ms)) =
-            (mean(ended.iter().map(|e| e.report.hops)), cost(&ended));
+            (mean(ended.iter().map(|lookup| lookup.report.hops)), cost(&ended));
         self.measured.find_node =
             Some(FindNode { count, recall, closest, requests, hops, latency_ms });
     }
@@ -293,6 +299,7 @@ impl<'s, V: SimValue> Runner<'s, V> {
         if self.scenario.churn_seconds == 0.0 {
             return;
         }
+
         for owner in self.honest() {
             if !self.network.node(owner).published {
                 self.network.publish(owner, owner);
@@ -300,21 +307,25 @@ impl<'s, V: SimValue> Runner<'s, V> {
             self.network.run(0.5 / self.scenario.nodes as f64);
         }
         self.network.run(5.0);
+
         if self.scenario.reactive {
             self.network.settings.config.recovery = Recovery::Reactive;
             for dht in self.network.nodes.iter_mut().filter_map(|node| node.dht.as_mut()) {
                 dht.set_recovery(Recovery::Reactive);
             }
         }
+
         self.network.start_churn(Lifetimes::draw);
         self.network.run(self.scenario.churn_warmup_seconds);
         self.network.start_measuring();
+
         let (mut total, mut all) = (Traffic::default(), Vec::new());
         let length = self.scenario.sample_seconds;
         let samples = (self.scenario.churn_seconds / length).ceil() as usize;
         for nth in 1..=samples {
             self.migrate(nth, samples);
             self.run_watching(length);
+
             let traffic = self.network.world.take_traffic();
             self.measured.samples.push(Sample {
                 at: nth as f64 * length,
@@ -323,12 +334,18 @@ impl<'s, V: SimValue> Runner<'s, V> {
                 success: FindValue::of(&self.network.lookups).success,
             });
             total += traffic;
+
+            // A lookup that finds nothing counts only if the record's owner is still alive.
             let lookups = self.network.lookups.drain(..);
-            all.extend(lookups.filter(|l| l.owner_alive || l.found || l.poisoned));
+            all.extend(
+                lookups.filter(|lookup| lookup.owner_alive || lookup.found || lookup.poisoned),
+            );
+
             if self.network.has_diverged() {
                 break;
             }
         }
+
         self.network.enable_lookups(false);
         self.measured.churn = Some(FindValue::of(&all));
         self.measured.churn_placement = Some(self.placement(&self.honest()));

@@ -180,16 +180,19 @@ impl Scenario {
         ensure!((2..=NODES_MAX).contains(&self.nodes), "nodes must be between 2 and {NODES_MAX}");
         ensure!(self.world == WORLD, "world is {:?}, not {WORLD:?}", self.world);
         self.config().check()?;
+
         ensure!((1..=32).contains(&self.seeds_per_join), "seeds_per_join must be between 1 and 32");
         let seeds = self.seeds_per_join;
         ensure!(self.poisoned_seeds <= seeds, "poisoned_seeds must not exceed seeds_per_join");
         ensure!(self.poisoned_seeds == 0 || self.liars > 0.0, "poisoned_seeds requires liars > 0");
         ensure!(self.newcomers == 0 || self.publishers > 0, "newcomers requires publishers > 0");
+
         ensure!(self.sample_seconds >= 1.0, "sample_seconds must be at least 1");
         ensure!(self.join_per_second > 0.0, "join_per_second must be positive");
         ensure!(self.rtt_ms >= 2.0, "rtt_ms must be at least 2");
         let has_churn = self.churn.is_some();
         ensure!(self.churn_seconds == 0.0 || has_churn, "churn_seconds requires churn to be set");
+
         ensure!(self.publishers <= self.nodes, "publishers must not exceed nodes");
         let names = self.claimants + self.claim_flood > 0;
         ensure!(
@@ -197,18 +200,22 @@ impl Scenario {
             "finds requires publishers, claimants or claim_flood to be greater than 0"
         );
         ensure!(2 * self.claimants <= self.nodes, "claimants must not exceed half of the nodes");
+
         ensure!(self.kill_cluster == 0.0 || self.cluster > 0, "kill_cluster requires cluster > 0");
         let is_fixed = self.migrations > 0 || self.cluster > 0;
         ensure!(!(self.auto && is_fixed), "auto cannot be combined with cluster or migrations");
         ensure!(self.migrations == 0 || self.cluster > 0, "migrations require a cluster size");
+
         ensure!((0.0..=20.0).contains(&self.crowd), "crowd must be between 0 and 20");
         ensure!(self.crowd_seconds >= 1.0, "crowd_seconds must be at least 1");
+
         let shares = [self.kill_cluster, self.kill, self.liars, self.slow, self.join];
         for (what, value) in
             ["kill_cluster", "kill", "liars", "slow", "join"].into_iter().zip(shares)
         {
             ensure!((0.0..=1.0).contains(&value), "{what} must be between 0 and 1, got {value}");
         }
+
         Ok(())
     }
 

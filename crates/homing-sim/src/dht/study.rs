@@ -93,9 +93,12 @@ const WIDTH: usize = 20;
 
 fn convergence(runs: &mut Runs<'_>) -> Result<(String, Vec<Chart>)> {
     let mut table = table("N | k | rounds, by seed | mean | most | seconds, mean");
+
+    // The shape that belongs to both series is run only once.
     let shapes = SIZES.iter().map(|n| (*n, WIDTH));
     let widths = WIDTHS.iter().filter(|k| **k != WIDTH).map(|k| (WIDTHS_AT, *k));
     let (mut by_size, mut by_width) = (Vec::new(), Vec::new());
+
     for (n, k) in shapes.chain(widths) {
         let (mut rounds, mut seconds) = (Vec::new(), Vec::new());
         for seed in runs.seeds() {
@@ -107,10 +110,12 @@ fn convergence(runs: &mut Runs<'_>) -> Result<(String, Vec<Chart>)> {
                 format!("join_per_second={joins}"),
             ];
             let converged = runs.run("converge-leave.toml", seed, &changes)?.converge;
+
             let Some(made) = converged.and_then(|c| c.rounds) else {
                 let _ = writeln!(table, "| {n} | {k} | seed {seed}: never | – | – | – |");
                 continue;
             };
+
             seconds.extend(converged.and_then(|c| c.seconds));
             rounds.push(made);
             if k == WIDTH {
@@ -120,11 +125,13 @@ fn convergence(runs: &mut Runs<'_>) -> Result<(String, Vec<Chart>)> {
                 by_width.push((k as f64, made));
             }
         }
+
         let each: Vec<_> = rounds.iter().map(|r| format!("{r:.1}")).collect();
         let (each, most) = (each.join(", "), rounds.iter().copied().fold(0.0, f64::max));
         let (rounds, seconds) = (mean(rounds), mean(seconds));
         let _ = writeln!(table, "| {n} | {k} | {each} | {rounds:.1} | {most:.1} | {seconds:.0} |");
     }
+
     let charts = vec![
         fitted(&mut table, "N", "nodes, k = 20", &by_size, &SIZES),
         fitted(&mut table, "k", "k, N = 1,000", &by_width, &WIDTHS),
@@ -167,6 +174,7 @@ fn recovery(runs: &mut Runs<'_>) -> Result<(String, Vec<Chart>)> {
          dropped | from | lookups found | end",
     );
     let mut charts = Vec::new();
+
     for (rate, name) in UPLINKS {
         let mut series = Vec::new();
         for (reactive, mode) in [(false, "periodic"), (true, "reactive")] {
@@ -175,11 +183,14 @@ fn recovery(runs: &mut Runs<'_>) -> Result<(String, Vec<Chart>)> {
                     [format!("uplink_bytes_per_second={rate}"), format!("reactive={reactive}")];
                 let measured = runs.run("recovery.toml", seed, &changes)?;
                 recovery_row(&mut table, name, mode, seed, &measured);
+
+                // The axis is logarithmic, so it cannot show zero.
                 let points = measured.samples.iter().map(|s| (s.at, s.bytes.max(1.0))).collect();
                 let name = if seed == 1 { mode } else { "" };
                 series.push(Style::Line.series(name, usize::from(reactive), points));
             }
         }
+
         charts.push(Chart {
             title: format!("Uplink {name}"),
             x: Axis::linear("seconds of churn"),
@@ -187,6 +198,7 @@ fn recovery(runs: &mut Runs<'_>) -> Result<(String, Vec<Chart>)> {
             series,
         });
     }
+
     Ok((table, charts))
 }
 
@@ -223,6 +235,7 @@ fn pace(runs: &mut Runs<'_>) -> Result<(String, Vec<Chart>)> {
          timeouts per lookup | p90 | p99 | found | upkeep, bytes per node-second",
     );
     let mut points: [Vec<(f64, f64)>; 3] = Default::default();
+
     for pace in PACES {
         let mut results = Vec::new();
         for seed in runs.seeds() {
@@ -233,6 +246,7 @@ fn pace(runs: &mut Runs<'_>) -> Result<(String, Vec<Chart>)> {
                 "churn_seconds=900".into(),
             ];
             let measured = runs.run("churn.toml", seed, &changes)?;
+
             let churn = measured.churn.unwrap_or_default();
             let upkeep = measured.churn_upkeep.unwrap_or_default().maintenance_bytes;
             for (list, y) in points.iter_mut().zip([churn.timeouts, churn.latency_ms.p90, upkeep]) {
@@ -240,6 +254,7 @@ fn pace(runs: &mut Runs<'_>) -> Result<(String, Vec<Chart>)> {
             }
             results.push((churn, upkeep));
         }
+
         let lookups = || results.iter().map(|(churn, _)| churn);
         let _ = writeln!(
             table,
@@ -254,6 +269,7 @@ fn pace(runs: &mut Runs<'_>) -> Result<(String, Vec<Chart>)> {
             mean(results.iter().map(|(_, upkeep)| *upkeep))
         );
     }
+
     let panel = |title: &str, label, points| Chart {
         title: title.into(),
         x: Axis::log("pace: 1 is usual; at 5 an entry is probed once per mean session", &PACES),

@@ -71,10 +71,13 @@ impl Fleet {
         database: usize,
     ) -> (Vec<u8>, Vec<Notice>) {
         let (now, insider) = (self.network.wall(), &self.slots[actor].key);
+
+        // Each attack starts from terms that the token allows, and changes what it needs.
         let token =
             if attack == Attack::Revoked { &self.revoked_token } else { &self.worker_token };
         let mut terms = Terms::new(now, key.public(), token.invitation());
         let (mut signer, mut notices) = (token.secret(), vec![token.notice().clone()]);
+
         match attack {
             Attack::Forged => signer = insider,
             Attack::Expired => {
@@ -98,8 +101,11 @@ impl Fleet {
             Attack::Squatted => {
                 (terms.name, terms.since) = (self.slots[database].membership.name.clone(), Wall(0))
             }
+            // These two need no change: one comes with a removed key, the other with a revoked
+            // token.
             Attack::Removed | Attack::Revoked => {}
         }
+
         (Membership::sign_unchecked(key, &notices[0], signer, terms), notices)
     }
 
@@ -125,16 +131,20 @@ impl Fleet {
             let hello =
                 FleetHello { fleets, memberships: vec![membership.to_vec().into()], reply: false };
             let notices = notices.iter().map(|notice| notice.bytes().to_vec().into()).collect();
+
             self.network.connect(from, target);
             self.network.inject(from, target, FleetMessage::FleetHello(hello));
             let notices = Exchange::Notices { notices, digest };
             self.network.inject(from, target, FleetMessage::About(fleet, notices));
+
+            // The ledger's digest changes if the target has taken one of the notices.
             accepted |= self.network.call(target, |fleets, now| {
                 !fleets.memberships(now, from).is_empty()
                     || fleets.ledger(fleet).is_none_or(|ledger| ledger.digest() != digest)
             });
             self.network.disconnect(from, target);
         }
+
         accepted
     }
 }

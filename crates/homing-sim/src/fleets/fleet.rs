@@ -63,6 +63,7 @@ impl Fleet {
             ledger.sign(now, &root, Body::Invitation(invitation)).expect("the fleet's own key");
             Token::new(&ledger, secret).expect("the invitation was just added")
         });
+
         let mut start = |is_relay| {
             let key = network.new_key();
             network.add(key, is_relay)
@@ -73,6 +74,7 @@ impl Fleet {
         for node in relays[1..].iter().chain([&admin]) {
             network.connect(*node, relays[0]);
         }
+
         let honest = scenario.members - (scenario.members as f64 * scenario.hostile) as usize;
         let (report, slots) = (Report::default(), Vec::new());
         let mut fleet = Self {
@@ -90,11 +92,15 @@ impl Fleet {
             revoked_token,
             last_removed,
         };
+
+        // Workers may reach the databases' port, and nothing else is allowed.
         let mut policy = Policy::new(Action::Deny);
         let port = DATABASE_PORT.parse().expect("a port number");
         let [workers, databases] = ["worker", "db"].map(|tag| Selector::Tag(name(tag)));
         policy.rules.push(Rule::new(workers, databases, vec![port]));
         fleet.publish(fleet.ledger.next_policy(policy));
+
+        // The third token exists only for the attack that joins with a revoked invitation.
         fleet.publish(Body::Revocation { invitation: fleet.revoked_token.invitation().key });
         fleet
     }
@@ -129,11 +135,13 @@ impl Fleet {
             fleets.join(now, token, Some(name), false).expect("a valid token");
             fleets.own(now).next().cloned().expect("the agent has just joined")
         });
+
         let record =
             AgentRecord::new(key.public(), InstanceId(node.0), Seq(1), self.network.wall());
         let record = record.sign(&key).expect("a minimal record");
         let record = Membership::attach(record, &key, std::slice::from_ref(&membership));
         self.network.records.insert(node, record.bytes().to_vec());
+
         if slot < self.slots.len() {
             let old = self.node(slot);
             self.network.nodes.remove(&old);
@@ -143,36 +151,45 @@ impl Fleet {
         } else {
             self.slots.push(Slot { key, membership });
         }
+
         self.network.connect(node, self.relay_of(slot));
         for relay in &self.relays {
             self.network.call(*relay, |f, now| f.handle_record(now, &record, Interest::Incidental));
         }
+
         self.report.joins += 1;
     }
 
     /// Simulates one second.
     pub(super) fn step(&mut self, second: u32) {
         let members = self.scenario.members;
+
+        // Taking the difference of two rounded totals keeps rates of less than one a second.
         let due = |per_hour: f64| {
             let total =
                 |second: u32| (per_hour * members as f64 * f64::from(second) / 3_600.0) as u64;
             total(second + 1) - total(second)
         };
+
+        // Each replacement below takes a millisecond, which is left out here.
         let random = &mut self.network.world.random;
         let mut replaced: Vec<_> =
             (0..due(self.scenario.turnover)).map(|_| random.index(members)).collect();
         self.network
             .advance(Duration::from_millis(1_000_u64.saturating_sub(replaced.len() as u64)));
+
         if second.is_multiple_of(REMOVAL_INTERVAL_SECONDS) {
             self.last_removed = self.slots[members - 1].key.clone();
             self.publish(Body::Removal { members: vec![self.last_removed.node_id()] });
             self.report.removals += 1;
             replaced.push(members - 1);
         }
+
         for slot in replaced {
             self.network.advance(Duration::from_millis(1));
             self.start_member(slot);
         }
+
         self.exchange_reports();
         for _ in 0..due(ACTIONS_PER_HOUR) {
             let random = &mut self.network.world.random;
@@ -182,6 +199,7 @@ impl Fleet {
                 _ => {}
             }
         }
+
         // Each member's timers are checked once a minute.
         let waking = (second as usize % 60..members).step_by(60).map(|slot| self.node(slot));
         for node in waking.chain(self.relays.iter().copied()).collect::<Vec<_>>() {

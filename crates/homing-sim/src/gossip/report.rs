@@ -115,6 +115,7 @@ impl fmt::Display for Spread {
 impl fmt::Display for Measurements {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         writeln!(f, "{} honest nodes, {} links, {} events", self.honest, self.links, self.events)?;
+
         for (what, spread) in
             [("publish", self.publish), ("attack", self.attack), ("heal", self.heal)]
         {
@@ -122,6 +123,7 @@ impl fmt::Display for Measurements {
                 writeln!(f, "{what:9} {spread}")?;
             }
         }
+
         if let Some(AttackStats { sent, accepted, mutes, equivocations }) = self.harm {
             writeln!(
                 f,
@@ -129,6 +131,7 @@ impl fmt::Display for Measurements {
                  {equivocations} equivocations"
             )?;
         }
+
         if let Some(idle) = self.idle {
             writeln!(
                 f,
@@ -136,11 +139,13 @@ impl fmt::Display for Measurements {
                 idle.bytes_per_node_second, idle.bytes_per_peer_30s
             )?;
         }
+
         let Repair { duplicates, resent, prunes, grafts, rounds } = self.repair;
         writeln!(
             f,
             "repair    {duplicates} duplicates, {resent} resent, {prunes} prunes, {grafts} grafts, {rounds} comparisons"
         )?;
+
         if let Some(join) = self.join {
             writeln!(
                 f,
@@ -148,6 +153,7 @@ impl fmt::Display for Measurements {
                 join.complete, join.seconds, join.rounds_max
             )?;
         }
+
         Ok(())
     }
 }

@@ -129,6 +129,8 @@ impl Reader {
         if text.is_empty() || text.starts_with('#') || text.starts_with("//") {
             return Ok(());
         }
+
+        // These mistakes get their own messages, because the parser's would not say what to do.
         if text.starts_with('[') {
             return Err(
                 "found a JSON array; convert it to one object per line with jq -c '.[]'".into()
@@ -140,18 +142,22 @@ impl Reader {
         if text.len() > LOG_LINE_BYTES_MAX {
             return Err(format!("longer than {LOG_LINE_BYTES_MAX} bytes"));
         }
-        let line: Line = serde_json::from_str(text.trim_end_matches(',')).map_err(|e| {
-            let what = e.to_string();
+
+        // The parser sees one line at a time, so the position that it reports would mislead.
+        let line: Line = serde_json::from_str(text.trim_end_matches(',')).map_err(|error| {
+            let what = error.to_string();
             let what = what.split(" at line ").next().unwrap_or(&what).to_owned();
             format!("not an event ({what}); expected {{\"at\":…,\"event\":\"join\"|\"leave\",\"agent\":…}}")
         })?;
         if line.agent.is_empty() {
             return Err("the agent has no name".to_owned());
         }
+
         let (seconds, has_zone) = line.at.parse()?;
         if *self.has_zone.get_or_insert(has_zone) != has_zone {
             return Err("the log mixes times with and without a time zone".to_owned());
         }
+
         let first = *self.first.get_or_insert(seconds);
         let at = seconds - first;
         if at < self.last {
@@ -161,12 +167,14 @@ impl Reader {
             return Err(format!("invalid time {seconds:?}: over 100 years after the first line"));
         }
         self.last = at;
+
         let joins = match line.event.trim().to_lowercase().as_str() {
             "join" => true,
             "leave" => false,
             other => return Err(format!("{other:?} is not an event; expected join or leave")),
         };
         let agent = self.agent(line.agent, joins)?;
+
         self.log.changes.push(Change { at: Duration::from_secs_f64(at), agent, joins });
         self.up = if joins { self.up + 1 } else { self.up - 1 };
         self.log.most = self.log.most.max(self.up);
@@ -212,6 +220,7 @@ impl EventLog {
         if meta.len() > LOG_BYTES_MAX {
             return Err(LogError::TooLong { path: path.to_owned() });
         }
+
         let mut file = BufReader::new(file);
         // Plain UTF-8 is streamed, because a log can be large.
         let head = file.fill_buf().map_err(unreadable)?;
@@ -220,6 +229,7 @@ impl EventLog {
         } else {
             Box::new(file)
         };
+
         let mut reader = Reader::default();
         for (nth, text) in lines.lines().enumerate() {
             let at = |what| LogError::Line { path: path.to_owned(), line: nth + 1, what };
@@ -231,6 +241,7 @@ impl EventLog {
             let text = text.trim_prefix('\u{feff}');
             reader.take(text).map_err(at)?;
         }
+
         if reader.log.changes.is_empty() {
             return Err(LogError::Empty { path: path.to_owned() });
         }

@@ -215,15 +215,18 @@ impl Fleet {
         let rtt = |s: Span| (0.002..=10.0).contains(&s.as_seconds());
         ensure(rtt(self.rtt), "rtt", "must be between 2ms and 10s")?;
         ensure(self.relay_rtt.as_seconds() <= 10.0, "relay_rtt", "must be at most 10s")?;
+
         ensure_at_most(self.loss, 0.5, "loss")?;
         let reclaim = (0.0..1.0).contains(&self.reclaim);
         ensure(reclaim, "reclaim", "must be at least 0 and less than 1")?;
         ensure_at_most(self.adversaries, 0.5, "adversaries")?;
         ensure(!self.forge || self.adversaries > 0.0, "forge", "needs adversaries")?;
+
         let uplink = self.uplink_bytes_per_second.is_none_or(|u| (1e3..=1e12).contains(&u));
         ensure(uplink, "uplink_bytes_per_second", "must be at least 1000")?;
         let nat = self.nat.is_valid();
         ensure(nat, "nat", "shares cannot be negative, and at least one must be positive")?;
+
         let few = self.regions.len() <= REGIONS_MAX;
         ensure(few, "regions", format!("at most {REGIONS_MAX} are allowed"))?;
         for (i, region @ Region { name, share, .. }) in self.regions.iter().enumerate() {
@@ -232,6 +235,7 @@ impl Fleet {
             let twice = self.regions[..i].iter().any(|r| r.name == *name);
             ensure(!twice, "regions", format!("{name} is listed twice"))?;
         }
+
         for route @ Route { from, to, .. } in &self.routes {
             let known = |name: &str| self.regions.iter().any(|r| r.name == name);
             let must = format!("{from} to {to} must connect two different, defined regions");

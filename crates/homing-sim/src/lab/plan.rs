@@ -236,11 +236,14 @@ impl Requirements {
     pub fn advice(&self, trials: &[(Job, Trial)]) -> Result<Advice, String> {
         let rows = rows(trials);
         let turnover = self.lifetimes().turnover_per_hour();
+
         let mut candidates = Vec::new();
         for strategy in [Strategy::Kademlia, Strategy::Cluster, Strategy::IpnsKept, Strategy::Ipns]
         {
             let mine: Vec<&Row> = rows.iter().filter(|r| r.strategy == strategy).collect();
             let Some(largest) = mine.iter().max_by_key(|r| r.agents) else {
+                // The choice is between the two DHT modes, so it can do without a reference's
+                // trials.
                 if strategy.is_reference() {
                     continue;
                 }
@@ -248,10 +251,12 @@ impl Requirements {
             };
             candidates.push(self.candidate(strategy, largest, expected(self.agents, &mine)));
         }
+
         candidates.sort_by(|a, b| b.total.total_cmp(&a.total));
         let (strategy, lead) = chosen(&candidates);
         let mine: Vec<&Row> = rows.iter().filter(|r| r.strategy == strategy).collect();
         let expected = expected(self.agents, &mine);
+
         Ok(Advice {
             wish: self.clone(),
             turnover_per_hour: turnover,
@@ -269,6 +274,7 @@ impl Requirements {
     fn candidate(&self, strategy: Strategy, row: &Row, expected: Expected) -> Candidate {
         let (failed, of, overhead, versions) = if strategy.is_reference() {
             (
+                // By the rule of three, even a sample without failures counts as having three.
                 ratio(row.failed.max(3), row.lookups).min(1.0),
                 "ten simulated days, of which the owner is away for the last eight",
                 (9.0, "little traffic beyond that of the underlying DHT".into()),
@@ -285,10 +291,13 @@ impl Requirements {
                 (2.0, "only the latest record is kept".into()),
             )
         };
+
+        // Each nine of reliability earns two points, so five nines earn all ten.
         let nines = (-(failed.max(1e-5)).log10() * 2.0).clamp(0.0, 10.0);
         let newest = format!("{:.2} % of results were the latest version", 100.0 * row.newest);
         let audit =
             "the daemon's audit log: a signed Merkle log with witnesses; anchors are optional";
+
         let points = [
             (nines, format!("{} of {} lookups failed in {of}", row.failed, row.lookups)),
             (10.0 * row.newest, newest),
@@ -302,6 +311,7 @@ impl Requirements {
             .zip(points)
             .map(|(criterion, (points, evidence))| Score { criterion, points, evidence })
             .collect();
+
         let weights = self.weights.0;
         let sum: f64 = scores.iter().zip(weights).map(|(s, w)| s.points * w).sum();
         Candidate { strategy, total: sum / weights.iter().sum::<f64>(), scores }
@@ -334,12 +344,14 @@ impl Requirements {
         } else {
             "it scored higher with the given weights"
         };
+
         let content = if self.content {
             "publish saved state and artifacts as references, and set references.keep on peers so \
              that they resolve while the owner is offline"
         } else {
             "not requested. References cost nothing until you publish one"
         };
+
         let audit = match (self.audit, self.self_contained) {
             (true, false) => {
                 "the log is enabled. Configure audit.anchor to anchor it where your auditor can \
@@ -352,6 +364,7 @@ impl Requirements {
             }
             (false, _) => "not required. The log stays enabled because it costs little",
         };
+
         let (lifetime, agents, digits) = (self.lifetime, self.agents, usize::from(turnover < 0.1));
         let (percent, leaving) = (100.0 * turnover, turnover * agents as f64);
         vec![
@@ -401,6 +414,8 @@ fn expected(agents: usize, rows: &[&Row]) -> Expected {
     let (small, large) =
         (rows.iter().min_by_key(|r| r.agents), rows.iter().max_by_key(|r| r.agents));
     let Some((small, large)) = small.zip(large) else { return Expected::default() };
+
+    // A fleet within a tenth of the largest simulated one takes its figures as they are.
     let log = |n: usize| (n.max(2) as f64).log2();
     let extrapolated = agents > large.agents + large.agents / 10;
     let along = |f: fn(&Row) -> f64| {
@@ -410,10 +425,12 @@ fn expected(agents: usize, rows: &[&Row]) -> Expected {
         let rest = if extrapolated { log(agents) - log(large.agents) } else { 0.0 };
         (at_large + slope * rest).max(0.0)
     };
+
     let (lookups, failed): (usize, usize) =
         rows.iter().fold((0, 0), |(l, f), r| (l + r.lookups, f + r.failed));
     // Add two standard deviations, with the rule of three as a minimum.
     let bound = (failed as f64 + 2.0 * (failed as f64).sqrt()).max(3.0);
+
     Expected {
         failure_below: (bound / lookups.max(1) as f64).min(1.0),
         latency_p50_ms: along(|r| r.latency_p50_ms.mean),
@@ -479,6 +496,7 @@ impl Advice {
         if done < all {
             let _ = writeln!(text, "# only {done} of {all} trials finished");
         }
+
         let _ = writeln!(text, "record_lifetime = \"{}s\"\n", s.record_lifetime_s);
         let _ = writeln!(text, "[dht]\nenabled = true\nmode = \"{}\"", s.mode);
         if s.mode == "cluster" {
@@ -487,15 +505,18 @@ impl Advice {
         let _ = writeln!(text, "k = {}\nalpha = {}", s.k, s.alpha);
         let _ = writeln!(text, "republish_interval_seconds = {}", s.republish_s);
         let _ = writeln!(text, "expiry_seconds = {}\n", s.record_lifetime_s);
+
         let _ = writeln!(text, "[gossip]\nenabled = true\n");
         let _ = writeln!(text, "[references]\nlifetime = \"{}d\"", s.reference_days);
         let _ = writeln!(text, "keep_for_trusted = true\n");
+
         let _ = writeln!(text, "[audit]\nenabled = {}", s.audit);
         if self.wish.audit && !self.wish.self_contained {
             text.push_str(
                 "# to anchor: audit.anchor.kind = \"rfc3161\" or \"evm\", and its keys\n",
             );
         }
+
         text
     }
 }

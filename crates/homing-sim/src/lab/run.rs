@@ -230,6 +230,9 @@ impl Run {
         let saved = |job| self.finished(job).map_or_else(OnceLock::new, OnceLock::from);
         let results: Vec<OnceLock<Trial>> = jobs.iter().map(saved).collect();
         let todo: Vec<_> = jobs.iter().zip(&results).filter(|(_, r)| r.get().is_none()).collect();
+
+        // Each worker takes the next job from a shared counter. A failed save stops all of them
+        // once their current trials have ended.
         let (next, failure, began) = (AtomicUsize::new(0), OnceLock::new(), Instant::now());
         let work = |stop: &Stop| {
             while !options.stop.load(Ordering::Relaxed)
@@ -245,9 +248,12 @@ impl Run {
                 }
             }
         };
+
         let stops: Vec<Stop> = (0..options.jobs.max(1)).map(|_| Stop::default()).collect();
         std::thread::scope(|scope| {
             let workers: Vec<_> = stops.iter().map(|stop| scope.spawn(|| work(stop))).collect();
+
+            // This thread passes a request to stop on to the running trials, and reports progress.
             while workers.iter().any(|worker| !worker.is_finished()) {
                 std::thread::sleep(POLL_INTERVAL);
                 let (all, done) = (jobs.len(), results.iter().filter_map(OnceLock::get).count());
@@ -256,11 +262,15 @@ impl Run {
                     stop.now.fetch_or(options.stop.load(Ordering::Relaxed), Ordering::Relaxed);
                     worked += f64::from(stop.progress.load(Ordering::Relaxed)) / 1e3;
                 }
+
+                // Trials that were saved earlier took no time in this run, so the estimate leaves
+                // them out.
                 let (fresh, rest) = (worked - (all - todo.len()) as f64, all as f64 - worked);
                 let left = (fresh > 0.05).then(|| began.elapsed().mul_f64(rest.max(0.0) / fresh));
                 progress(Progress { done, all, share: (worked / all as f64).min(1.0), left });
             }
         });
+
         let trials = jobs.iter().zip(results).filter_map(|(job, r)| Some((*job, r.into_inner()?)));
         failure.into_inner().map_or_else(|| Ok(trials.collect()), Err)
     }
@@ -305,6 +315,7 @@ fn reference(job: &Job, fleet: &Fleet, stop: &Stop) -> Trial {
         Strategy::IpnsKept => (REFERENCE_KEEPERS, 0),
         _ => (0, REFERENCE_KEEPERS),
     };
+
     let scenario = ReferenceScenario {
         seed: job.seed,
         keepers,
@@ -316,6 +327,7 @@ fn reference(job: &Job, fleet: &Fleet, stop: &Stop) -> Trial {
         asks_keepers: true,
     };
     let seen = references::play_until(scenario, &stop.now);
+
     let found = (seen.newest + seen.older) as usize;
     let figures = Figures {
         agents: REFERENCE_KEEPERS,
@@ -328,6 +340,7 @@ fn reference(job: &Job, fleet: &Fleet, stop: &Stop) -> Trial {
         newest: seen.newest as usize,
         ..Figures::default()
     };
+
     let Job { strategy, seed, turnover, .. } = *job;
     Trial { strategy, seed, turnover, figures, ..Trial::default() }
 }

@@ -132,11 +132,13 @@ fn row(job: Job, trials: &[&Figures]) -> Row {
         (!values.is_empty()).then(|| Mean::of(&values))
     };
     let all = |figure: fn(&Figures) -> f64| known(&|f| Some(figure(f))).unwrap_or_default();
+    // A trial that found nothing has no latency, and its zeros would lower the mean.
     let successful = |figure: fn(&Figures) -> f64| {
         known(&|f| (f.found > 0).then(|| figure(f))).unwrap_or_default()
     };
     let sum = |figure: fn(&Figures) -> usize| trials.iter().map(|f| figure(f)).sum::<usize>();
     let (lookups, found) = (sum(|f| f.lookups), sum(|f| f.found));
+
     Row {
         strategy: job.strategy,
         turnover: job.turnover.unwrap_or_else(|| all(|f| f.turnover_per_hour).mean),
@@ -260,6 +262,8 @@ pub fn charts(trials: &[(Job, Trial)]) -> Vec<Chart> {
     let (turnover, seconds) =
         (|| Axis::log("turnover, % per hour", &[]), || Axis::linear("seconds"));
     let network = |t: &Trial| !t.strategy.is_reference();
+
+    // A sweep is plotted over its turnovers, and a single turnover over time.
     if distinct(trials.iter().filter_map(|(job, _)| job.turnover)).count() > 1 {
         let success = |t: &Trial| (t.figures.lookups > 0).then_some(100.0 * t.figures.success);
         add("Lookup success", turnover(), "%", over_turnover(trials, success));
@@ -275,17 +279,21 @@ pub fn charts(trials: &[(Job, Trial)]) -> Vec<Chart> {
         let bytes = last_of_each(trials, |f| f.samples.iter().map(|s| (s.at, s.bytes)).collect());
         add("Traffic", seconds(), "bytes per agent-second", bytes);
     }
+
     let cdf = last_of_each(trials, |f| {
         let all = if f.found > 0 { &f.latency_ms[..] } else { &[] };
         all.iter().enumerate().map(|(i, ms)| (*ms, ratio(100 * i, all.len() - 1))).collect()
     });
     add("Lookup latency", Axis::linear("ms"), "percentile", cdf);
+
     let known =
         last_of_each(trials, |f| f.convergence.iter().map(|p| (p.0, 100.0 * p.1)).collect());
     add("Recovery after a mass failure", seconds(), "% of true neighbours known", known);
+
     let changes = last_of_each(trials, |f| {
         f.samples.iter().map(|s| (s.events as f64, s.changes as f64)).collect()
     });
     add("Topology changes", Axis::linear("joins and leaves"), "changes", changes);
+
     charts
 }

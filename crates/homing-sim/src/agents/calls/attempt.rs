@@ -120,10 +120,12 @@ impl Mesh {
         let Dial { call, began, .. } = self.calls.dials[ix.0];
         let run = self.caller(call);
         let since = self.now();
+
         let gather = move |mesh: &mut Mesh| {
             if mesh.calls.dials[ix.0].opening != Some(stream) {
                 return;
             }
+
             let peer = mesh.host_of(stream);
             let now = mesh.now_of(run);
             let evidence = Evidence {
@@ -134,9 +136,13 @@ impl Mesh {
                 has_acknowledged: unlinked.is_none() && mesh.is_acknowledged(stream),
                 ..Evidence::default()
             };
+
             let cause = "the stream was not answered".into();
             mesh.on_setback(ix, evidence, cause, move |mesh| mesh.keep_link(ix, stream));
         };
+
+        // The stream may be answered during the period, and again while the query waits for its
+        // turn, so both steps check that it is still opening.
         self.plan_in(run, self.period(ix), move |mesh| {
             if mesh.calls.dials[ix.0].opening == Some(stream) {
                 mesh.query(run, gather);
@@ -163,23 +169,29 @@ impl Mesh {
         let Dial { call, lease, .. } = self.calls.dials[ix.0];
         let run = self.caller(call);
         let now = self.time_of(call);
+
         let core = self.running_core(run);
         let callee = core.resolve_locally(self.now_of(run), &self.calls.dials[ix.0].peer);
         evidence.has_link =
-            callee.is_ok_and(|it| !core.peer(self.now_of(run), it).links.is_empty());
+            callee.is_ok_and(|id| !core.peer(self.now_of(run), id).links.is_empty());
         evidence.is_isolated = self.runs[run.0].is_isolated(self.now());
+
         let mut failed = Failed { setback: judge(&evidence).setback, cause };
         if failed.setback == Setback::Busy && self.options.canary == Some(Canary::BusyIsOffline) {
             failed.setback = Setback::Silent;
         }
         self.trace_call(call, &failed);
+
         if let Some(pause) = self.calls.dials[ix.0].attempt.on_setback(now, failed.setback) {
             return self.plan_in(run, pause, go_on);
         }
+
+        // The attempt allows no further wait, so this peer is given up.
         self.abandon_opening(ix);
         let exchange = self.exchange(call);
         exchange.dials.retain(|dial| *dial != ix);
         exchange.call.on_failure(failed.setback);
+
         let peer = self.calls.dials[ix.0].peer.clone();
         match lease {
             Some(lease) => self.on_replica_failed(call, lease, failed),

@@ -53,6 +53,7 @@ impl Mesh {
         if now < self.replica_set(run).current_until {
             return self.choose_replica(ix);
         }
+
         let timeout = attempt.period(now).saturating_sub(CORE_AHEAD);
         let list = Command::Replicas { tag: workers(), service: Some(service()), timeout };
         self.ask(run, list, move |mesh, answer| match answer.map_err(Failed::from) {
@@ -60,6 +61,7 @@ impl Mesh {
                 // A call to itself uses no network, so it is not simulated.
                 all.retain(|replica| replica.peer != mesh.running_core(run).node_id());
                 let is_partial = mesh.running_core(run).is_listing(&workers());
+
                 let set = mesh.replica_set(run);
                 set.chooser.set_replicas(all);
                 set.chooser.set_partial(is_partial);

@@ -165,6 +165,8 @@ impl Mesh {
         let now = self.now();
         let stream = &mut self.calls.streams[ix.0];
         let cause = format!("the stream ended with {reply:?}");
+
+        // A reply closes the stream, unless what handles it sets another state.
         match (std::mem::replace(&mut stream.state, State::Closed), reply) {
             (State::Opening(dial), Reply::Accepted) => {
                 stream.accepted_at = Some(now);

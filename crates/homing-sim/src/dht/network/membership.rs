@@ -66,6 +66,7 @@ impl<M: Machine> Network<M> {
         let handle = u32::try_from(self.nodes.len()).expect("fewer than 2^32 nodes");
         let contact = Contact { id: M::Value::id(&key), place: SimLocator { handle, group } };
         let (now, seed) = (self.world.now(), self.world.random.bytes());
+
         let (settings, rng) = (&mut self.settings, &mut self.world.random);
         let previous = previous.map(|node| &self.nodes[node as usize]);
         let (location, agent_key, publishes) = match previous {
@@ -73,12 +74,16 @@ impl<M: Machine> Network<M> {
             None => (settings.topology.locate(rng), M::Value::key(rng), settings.publishers > 0),
         };
         let skew = if settings.skew_ms == 0 { 0.0 } else { 2.0 * rng.unit() - 1.0 };
+
         // The network needs a first server, and a few honest nodes to bootstrap from.
         let serves = settings.all_serve || location.nat == Nat::Public || self.servers.is_empty();
         if serves && handle > 3 && settings.adversaries > 0.0 && rng.unit() < settings.adversaries {
             role = if settings.forge { Role::Forger } else { Role::Liar };
         }
+
+        // Only a new, honest node uses up one of the publishers' places.
         settings.publishers -= usize::from(publishes && previous.is_none() && role == Role::Honest);
+
         let node = Node {
             dht: Some(Box::new(M::start(settings, contact.clone(), serves, seed, now))),
             contact,
@@ -99,6 +104,7 @@ impl<M: Machine> Network<M> {
             uplink_free: Mono(0),
             links: Vec::new(),
         };
+
         self.register(handle, node);
         self.schedule_leave(handle, Lifetimes::draw);
         self.command(handle, Op::Join, DhtCommand::Join { seeds });

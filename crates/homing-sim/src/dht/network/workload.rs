@@ -120,8 +120,11 @@ impl<M: Machine> Network<M> {
 
     fn on_lookup(&mut self, by: u32, owner: u32, values: &[M::Value], report: &Report) {
         let (target, owner_alive) = (&self.nodes[owner as usize], self.is_alive(owner));
+
+        // Forgeries carry the largest sequence.
         let genuine = |v: &&M::Value| v.signer() == target.agent && v.sequence() != Seq(u64::MAX);
         let sequence = values.iter().filter(genuine).map(Value::sequence).max();
+
         self.lookups.push(Lookup {
             owner_alive,
             found: sequence.is_some(),
@@ -133,6 +136,7 @@ impl<M: Machine> Network<M> {
             timeouts: report.timeouts,
             ms: report.elapsed.as_secs_f64() * 1e3,
         });
+
         if values.is_empty() && self.misses.len() < MISSES_MAX {
             let age = |since: Mono| self.world.time.since(since).as_secs_f64();
             let miss = Miss {

@@ -103,9 +103,12 @@ impl Chord {
                 if lookup.avoid.len() < AVOID_MAX {
                     lookup.avoid.push(from.handle);
                 }
+
+                // Once the replicas are known, the next one is asked instead of routing again.
                 if !lookup.holders.is_empty() {
                     return self.fetch(now, id);
                 }
+
                 match lookup.path.pop() {
                     Some(back) => self.ask(now, id, back),
                     None if lookup.timeouts as usize > AVOID_MAX => self.end(now, id, Vec::new()),

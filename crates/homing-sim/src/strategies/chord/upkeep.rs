@@ -109,14 +109,17 @@ impl Chord {
             // Follow up immediately. At one step per interval, a burst of joins takes minutes to settle.
             self.request(now, p, RequestKind::Links, Class::Maintenance, Body::AskLinks);
         }
+
         list.extend(theirs.iter().filter(|p| p.handle != me.handle && p.handle != from.handle));
         list.truncate(self.k);
+
         let is_new = |p: &Peer| !self.successors.iter().any(|s| s.handle == p.handle);
         let fresh: Vec<Peer> = list.iter().copied().filter(is_new).collect();
         self.successors = list;
         if let Some(first) = self.successors.first().copied() {
             self.notify(first);
         }
+
         // Replicate to new successors immediately and to all of them periodically.
         let Some(before) = self.predecessor else { return };
         let ours = |t: &&Token| between(id_prefix(&t.signer()), before.at, me.at);
