@@ -60,6 +60,9 @@ impl Console {
                 PeerSummary { name, address, node_id }
             }
         };
+
+        // Each agent's console has its own port. Unused ones are closed first, so that they do not
+        // count towards the limit.
         let (key, mut ports) = (request.peer.map(|_| agent.node_id), self.ports.lock().await);
         ports.retain(|_, port| port.is_needed());
         if !ports.contains_key(&key) {
@@ -68,11 +71,14 @@ impl Console {
                 return Err(ApiError::new(Code::LimitReached, message)
                     .hint(format!("{HOMING} console --stop")));
             }
-            let port = Port::bind((Ipv4Addr::LOCALHOST, 0).into(), false).await.map_err(|e| {
-                ApiError::new(Code::PortInUse, "cannot open a loopback port").why(e.to_string())
-            })?;
+            let port =
+                Port::bind((Ipv4Addr::LOCALHOST, 0).into(), false).await.map_err(|error| {
+                    ApiError::new(Code::PortInUse, "cannot open a loopback port")
+                        .why(error.to_string())
+                })?;
             ports.insert(key, port);
         }
+
         Ok(ConsoleLink {
             schema: Schema::new(),
             read_only: session.role == Role::Viewer,
@@ -110,10 +116,13 @@ impl Console {
 /// Points a session at a peer's console, falling back to read-only access.
 async fn connect(session: &mut Session, peer: &str) -> Result<PeerSummary, ApiError> {
     let agent = session.backend.client.resolve(peer, REQUEST_TIMEOUT / 3).await?.peer;
+
+    // A request for the agent's details shows whether a service is open to us.
     session.backend.remote = Some((agent.node_id, Service::CONSOLE_ADMIN));
     if session.backend.fetch::<Info>(op::INFO).await.is_ok() {
         return Ok(agent);
     }
+
     session.role = Role::Viewer;
     session.backend.remote = Some((agent.node_id, Service::CONSOLE));
     match session.backend.fetch::<Info>(op::INFO).await {

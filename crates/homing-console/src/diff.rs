@@ -37,6 +37,7 @@ fn compare<'t>(old: &[&'t str], new: &[&'t str]) -> Vec<(Edit, &'t str)> {
                 };
             }
         }
+
         while i < old.len() && j < new.len() {
             if old[i] == new[j] {
                 edits.push((Edit::Kept, old[i]));
@@ -50,6 +51,8 @@ fn compare<'t>(old: &[&'t str], new: &[&'t str]) -> Vec<(Edit, &'t str)> {
             }
         }
     }
+
+    // If the texts were too long to compare, this marks all of their lines.
     edits.extend(marked(Edit::Removed, &old[i..]).chain(marked(Edit::Added, &new[j..])));
     edits
 }

@@ -30,12 +30,15 @@ pub(crate) fn period(fields: &Fields) -> Result<(NonZeroU32, u64), ApiError> {
 /// Removes the members that the page listed, except those that have been seen since.
 pub(super) async fn remove(backend: &Backend, form: &Fields) -> Result<Notice, ApiError> {
     let fleet = form.text("fleet");
+
+    // The daemon is asked again, because members may have returned since the page was shown.
     let (days, away_s) = period(form)?;
     let request = json!({"fleet": fleet, "away_s": away_s});
     let plan: FleetPreview = parse(&backend.post(op::FLEET_PREVIEW, request).await?)?;
     let shown = form.all("member");
     let absent: Vec<_> =
         plan.removed.iter().filter(|id| shown.contains(&&*id.to_string())).collect();
+
     let mut results = Notice::new();
     let mut removed = BTreeSet::new();
     let mut last = None;
@@ -44,6 +47,7 @@ pub(super) async fn remove(backend: &Backend, form: &Fields) -> Result<Notice, A
         if removed.contains(id) {
             continue;
         }
+
         let reply = backend.post(op::FLEET_REMOVE, json!({"fleet": fleet, "member": id})).await;
         match reply.and_then(|reply| parse::<FleetChange>(&reply)) {
             Ok(change) => {
@@ -56,18 +60,21 @@ pub(super) async fn remove(backend: &Backend, form: &Fields) -> Result<Notice, A
             }
         }
     }
+
     // A node that has the last change has the earlier ones too.
     if let Some(change) = last {
         let members = count(removed.len(), "member");
         let title = format!("Removed {members} not seen for {}", count(days, "day"));
         results.insert(0, Ok(signed(&title, &change)));
     }
+
     let skipped = shown.len().saturating_sub(absent.len());
     if skipped > 0 || results.is_empty() {
         let title = format!("Skipped {}", count(skipped, "member"));
         let why = html! { p { "Members that have returned or were already removed are skipped." } };
         results.push(Ok(ui::callout(Tone::Info, &title, why)));
     }
+
     Ok(results)
 }
 

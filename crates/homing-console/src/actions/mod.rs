@@ -73,10 +73,12 @@ async fn decide(backend: &Backend, form: &Fields, approve: bool) -> Result<Notic
     if selected.is_empty() {
         return Err(ApiError::new(Code::Usage, "select at least one request"));
     }
+
     let (path, verb, terms) = match approve {
         true => (op::APPROVE, "Approved", terms(form)?),
         false => (op::REJECT, "Rejected", json!({})),
     };
+
     selected.sort_unstable();
     selected.dedup();
     let (mut results, mut names, mut answers) = (Notice::new(), Vec::new(), Vec::new());
@@ -88,12 +90,14 @@ async fn decide(backend: &Backend, form: &Fields, approve: bool) -> Result<Notic
             results.push(Err(ApiError::new(Code::NotFound, message)));
             continue;
         };
+
         let mut body = terms.clone();
         body["peer"] = request.peer.node_id.to_string().into();
         if approve && let Some(shown) = &request.standing.terms {
             // The daemon compares them as it signs, so a change after the check above fails too.
             body["terms"] = shown.id.as_str().into();
         }
+
         match backend.post(path, body).await {
             Ok(answer) => {
                 names.push(request.peer.label());
@@ -102,6 +106,7 @@ async fn decide(backend: &Backend, form: &Fields, approve: bool) -> Result<Notic
             Err(error) => results.push(Err(error)),
         }
     }
+
     let message = format!("{verb} {}", names.join(", "));
     results.extend((!names.is_empty()).then(|| Ok(opened(&message, &answers))));
     Ok(results)
@@ -129,6 +134,7 @@ async fn change(backend: &Backend, path: &str, form: &Fields) -> Result<Html, Ap
         "/plan" => (op::LAB_PLAN, plan(form)?, "Started the simulations".to_owned()),
         _ => return Err(ApiError::new(Code::NotFound, "this action does not exist")),
     };
+
     backend
         .post(operation, plan::as_reviewed(form, body))
         .await

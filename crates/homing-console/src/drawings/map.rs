@@ -21,7 +21,9 @@ pub(crate) fn draw(visit: &Visit, agents: &[KnownAgent]) -> Html {
     let trusted = agents.iter().filter(|agent| is_trusted(agent.trust, !agent.fleets.is_empty()));
     let mut linked: Vec<_> = trusted.filter_map(|a| Some((a, a.path.as_ref()?.kind))).collect();
     linked.retain(|(_, kind)| matches!(kind, PathKind::Direct | PathKind::Relay));
+    // The order of IDs keeps the peers from changing places when the page is refreshed.
     linked.sort_by_key(|(agent, _)| agent.peer.node_id);
+
     let centre = Point(0, 0);
     let shapes = html! {
         @for ms in [1_000, 100, 10, 1] { (centre.dot("zone", radius(f64::from(ms)) as i32)) }
@@ -38,6 +40,8 @@ pub(crate) fn draw(visit: &Visit, agents: &[KnownAgent]) -> Html {
         @for ms in [100, 10, 1] { (Point::polar(0.0, radius(f64::from(ms))).text("note", &format!("{ms} ms"))) }
         g.quiet { title { (me) } (centre.node(10)) }
     };
+
+    // The key mentions failed attestation only if a peer has failed it.
     let key = [
         (Tone::Info, "Direct"),
         (Tone::Warn, "Relayed (dashed)"),
@@ -45,6 +49,7 @@ pub(crate) fn draw(visit: &Visit, agents: &[KnownAgent]) -> Html {
     ];
     let has_failed = linked.iter().any(|(agent, kind)| tone(visit, agent, *kind) == Tone::Bad);
     let key = &key[..2 + usize::from(has_failed)];
+
     figure("Peers by path and round-trip time", "-300 -200 600 400", shapes, key)
 }
 

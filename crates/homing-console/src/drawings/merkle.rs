@@ -30,6 +30,7 @@ pub(crate) fn describe(entries: &Range<u64>) -> String {
 }
 
 pub(crate) fn draw(index: u64, siblings: &[Range<u64>]) -> Html {
+    // The deeper the tree, the smaller the steps to the side, so that the path stays in view.
     let step = (110 / siblings.len().max(1) as i32).min(40);
     let (mut node, mut levels) = (Point(0, 0), Vec::new());
     for entries in siblings {
@@ -45,11 +46,13 @@ pub(crate) fn draw(index: u64, siblings: &[Range<u64>]) -> Html {
         });
         node = child;
     }
+
     let shapes = html! { g.info.proven {
         @for level in &levels { (level) }
         (Point(0, 0).node(9)) (Point(0, -32).text("label strong", "signed root"))
         (node.node(9)) (Point(node.0, node.1 + 32).text("label strong", &format!("entry {index}")))
     } };
+
     let view = format!("-300 -50 600 {}", node.1 + 100);
     figure(
         "The path from the entry to the root",

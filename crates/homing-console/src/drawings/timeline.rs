@@ -20,13 +20,17 @@ pub(crate) struct Mark<'a> {
 /// Draws the time from the first mark to `end`.
 pub(crate) fn draw(label: &str, marks: &[Mark<'_>], end: Wall) -> Html {
     let Some(start) = marks.iter().map(|mark| mark.start).min() else { return html! {} };
+
+    // The span is at least a second, because the shares divide by it.
     let span = end.since(start).max(std::time::Duration::from_secs(1));
     let share = |from: Wall, to: Wall| (to.since(from).div_duration_f64(span) * 100.0).min(100.0);
     let percent = |share: f64| format!("{share:.1}%");
+
     let mut lanes: Vec<_> = marks.iter().map(|mark| mark.lane).collect();
     lanes.sort_unstable();
     lanes.dedup();
     let height = lanes.len() * LANE;
+
     html! { figure.timeline { svg height=(height + LANE) role="img" aria-label=(label) {
         @for (index, lane) in lanes.iter().enumerate() {
             @let y = index * LANE + LANE / 2;

@@ -99,12 +99,16 @@ struct Line {
 pub(crate) fn draw(edges: &[&CallEdge], context: &Context<'_>) -> Html {
     let mut callers = Side::new(edges, context.opened, |edge| (&edge.from, ""));
     let mut hosts = Side::new(edges, context.opened, |edge| (&edge.to, edge.service.as_str()));
+
+    // Sorting one side changes the best order of the other, so they take turns.
     hosts.align_with(&callers);
     callers.align_with(&hosts);
     hosts.align_with(&callers);
+
     let rows = callers.rows.len().max(hosts.rows.len()) as i32;
     let height = ROW_HEIGHT * (rows * 3 / 2).min(ROWS_MAX as i32);
     let lines = lines(edges, [&callers, &hosts], height, context);
+
     let key = [
         (Tone::Info, "Served (wider for more calls)"),
         (Tone::Bad, "Denied (dashed, with ✕)"),
@@ -135,21 +139,31 @@ fn lines(
     for (index, edge) in edges.iter().enumerate() {
         bundles.entry((callers.of_edge[index], hosts.of_edge[index])).or_default().push(edge);
     }
+
     let mut lines = Vec::new();
     for ((from, to), bundle) in bundles {
         let caller = &callers.rows[from].0;
         let host = &hosts.rows[to].0;
+
+        // A bundle's outcomes run side by side, and the first that has calls takes the middle.
         let mut shifts = [0, LINE_GAP, -LINE_GAP].into_iter();
         for outcome in [Outcome::Served, Outcome::Denied, Outcome::Failed] {
             let calls = bundle.iter().map(|edge| outcome.calls(edge)).fold(0, u64::saturating_add);
-            let worst = bundle.iter().max_by_key(|edge| outcome.calls(edge));
-            let Some(worst) = worst.filter(|_| calls > 0) else { continue };
+            if calls == 0 {
+                continue;
+            }
+
+            // A line links to only one explanation, so it takes the edge with the most calls.
+            let Some(worst) = bundle.iter().max_by_key(|edge| outcome.calls(edge)) else {
+                continue;
+            };
             let shift = shifts.next().unwrap_or_default();
             let explanation = match outcome {
                 Outcome::Denied => Some((context.explain_denial)(worst)),
                 Outcome::Failed => Some((context.explain_failure)(worst)),
                 Outcome::Served => None,
             };
+
             let amount = count(calls, "call");
             lines.push(Line {
                 outcome,
@@ -160,6 +174,7 @@ fn lines(
             });
         }
     }
+
     lines.sort_by_key(|line| (line.outcome == Outcome::Served, Reverse(line.calls)));
     lines
 }
@@ -186,6 +201,7 @@ impl Outcome {
 impl Side {
     fn new(edges: &[&CallEdge], opened: &[&str], end: fn(&CallEdge) -> (&MapAgent, &str)) -> Self {
         let ends: Vec<_> = edges.iter().map(|edge| end(edge)).collect();
+
         let mut groups = BTreeMap::<_, BTreeSet<NodeId>>::new();
         for (agent, name) in &ends {
             groups.entry((&agent.tags, *name)).or_default().insert(agent.node_id);
@@ -196,6 +212,8 @@ impl Side {
             Row::of(agent, name, is_shared && !is_opened)
         };
         let mut keys: Vec<_> = ends.iter().map(row).collect();
+
+        // If the rows do not fit, those with the most trouble keep theirs, and then the busiest.
         let mut weights = BTreeMap::<Row, (u64, u64)>::new();
         for (key, edge) in keys.iter().zip(edges) {
             let weight = weights.entry(key.clone()).or_default();
@@ -212,11 +230,13 @@ impl Side {
                 key.clone_from(&rest);
             }
         }
+
         let mut agents = BTreeMap::<&Row, BTreeSet<NodeId>>::new();
         for (key, (agent, _)) in keys.iter().zip(&ends) {
             agents.entry(key).or_default().insert(agent.node_id);
         }
         let rows: Vec<_> = agents.into_iter().map(|(row, ids)| (row.clone(), ids.len())).collect();
+        // The rows come from an ordered map, so a binary search finds each.
         let of_edge = keys.iter().map(|key| rows.partition_point(|(row, _)| row < key)).collect();
         Self { rows, of_edge }
     }
@@ -291,10 +311,12 @@ fn printable(text: &str) -> String {
 impl Frame {
     /// Draws the lines with the most urgent on top, and all counts above them.
     fn draw(self, lines: &[Line]) -> Html {
+        // Widths are relative to at least 100 calls, so that a few calls do not look like many.
         let busiest = lines.iter().map(|line| line.calls).fold(100, u64::max);
         let mut taken = Vec::new();
         let mut curves = Vec::new();
         let mut counts = Vec::new();
+
         for line in lines {
             let (word, tone, sign) = line.outcome.style();
             let width = 1.5 + 5.5 * (line.calls as f64).ln() / (busiest as f64).ln();
@@ -303,6 +325,7 @@ impl Frame {
                 title { (about) }
                 path.flow.(word) d=(self.curve(line.ends)) stroke-width=(format!("{width:.1}")) {}
             } });
+
             if (self.is_terse || lines.len() > COUNTED_MAX) && line.outcome == Outcome::Served {
                 continue;
             }
@@ -318,6 +341,7 @@ impl Frame {
                 } @else { g.(tone) { title { (about) } (mark) } }
             });
         }
+
         html! { @for shape in curves.iter().rev().chain(&counts) { (shape) } }
     }
 
@@ -331,16 +355,20 @@ impl Frame {
     /// place, it is left to the table.
     fn mark(self, ends: Ends, others: &[Ends], text: &str, taken: &mut Vec<Point>) -> Option<Html> {
         let half = 8 + 7 * text.chars().count() as i32 / 2;
+
+        // These are the coordinates of the Bézier curve that `curve` draws.
         let at = |(from, to): Ends, t: f64| {
             let across = 1.5 * t * (1.0 - t) + t.powi(3);
             let down = t * t * (3.0 - 2.0 * t);
             let (width, rise) = (f64::from(self.right - self.left), f64::from(to - from));
             Point(self.left + (across * width) as i32, from + (down * rise) as i32)
         };
+
         let is_free = |p: &Point| {
             (self.left + half + 9..self.right - half - 9).contains(&p.0)
                 && taken.iter().all(|q| (p.0 - q.0).abs() > 54 || (p.1 - q.1).abs() > 24)
         };
+
         let crossings = |t: &f64| {
             let is_near = |other: Ends, t: f64| (at(other, t).1 - at(ends, t).1).abs() < 16;
             others
@@ -348,9 +376,11 @@ impl Frame {
                 .filter(|other| [t - 0.04, *t, t + 0.04].iter().any(|t| is_near(**other, *t)))
                 .count()
         };
+
         let free = STOPS.into_iter().filter(|t| is_free(&at(ends, *t)));
         let point = at(ends, free.min_by_key(crossings)?);
         taken.push(point);
+
         Some(html! {
             rect.pill x=(point.0 - half) y=(point.1 - 11) width=(2 * half) height="22" rx="11" {}
             (point.text("toned", text))

@@ -47,14 +47,17 @@ async fn review(visit: &Visit, fleet: &Fleet) -> Result<Html, ApiError> {
     if plan.removed.is_empty() {
         return Ok(ui::empty(&format!("No member has been away for {}.", count(days, "day")), ""));
     }
+
     let roster: FleetMembers = visit.fetch(&source(op::FLEET_MEMBERS, fleet)).await?;
     let find = |id| roster.members.iter().find(|member| member.node_id == id);
     let listed: Vec<_> = plan.removed.iter().copied().filter_map(find).take(REMOVALS_MAX).collect();
     let rest = plan.removed.len() - listed.len();
+
     let rows = html! { @for member in &listed { tr { (row(visit, member)) } } };
     let columns = ["Member", "State", "Tags", "Joined", "Last seen"];
     let next = source("/agents", fleet);
     let controls = html! { div.stack {
+        // The form names the members, so that nobody is removed who was not shown.
         @for member in &listed { (forms::hidden("member", &member.node_id.to_string())) }
         p { "These members lose access to the fleet, and their keys cannot join again." }
         div.long { (ui::table("Absent members", &columns, rows, html! {})) }
@@ -69,6 +72,7 @@ async fn review(visit: &Visit, fleet: &Fleet) -> Result<Html, ApiError> {
             a.button href=(next) { "Cancel" }
         }
     } };
+
     let days = days.to_string();
     let values = [("fleet", fleet.id.as_str()), ("days", days.as_str()), ("next", next.as_str())];
     Ok(forms::action(visit, PATH, &values, controls))

@@ -112,6 +112,7 @@ pub(super) async fn render(visit: &Visit) -> Result<Screen, ApiError> {
 
 async fn entries(visit: &Visit) -> Result<Screen, ApiError> {
     let names = Names::load(visit).await?;
+
     let since = visit.query.optional("since").map(Stamp::parse_since).transpose()?;
     let since = since.map(|since| since.to_string());
     let filters = [
@@ -126,6 +127,7 @@ async fn entries(visit: &Visit) -> Result<Screen, ApiError> {
     ];
     let path = with_query(op::AUDIT, &[filters, paging].concat());
     let log: AuditLog = visit.fetch(&path).await?;
+
     let body = html! { section.card aria-label="Audit log" {
         (toolbar(visit))
         (incomplete(&log.problems))
@@ -137,10 +139,12 @@ async fn entries(visit: &Visit) -> Result<Screen, ApiError> {
             @if let Some(next) = log.next { a.button href=(visit.link("start", &next.to_string())) { "Older" } }
         }
     } };
+
     let flag = |(name, value): (&str, Option<&str>)| {
         Some(format!(" --{name} {}", format::argument(value?)))
     };
     let flags: String = filters.into_iter().filter_map(flag).collect();
+
     let size = count(log.size, "signed entry");
     Ok(Screen::new(
         "Audit",
@@ -217,6 +221,7 @@ pub(super) fn change(entry: &AuditEntry) -> Html {
         let is_set = entry.fact.get(name).is_some_and(|value| *value == true);
         signed_as(name, &is_set.to_string(), untrusted(if is_set { yes } else { no }))
     };
+
     html! { @match field(entry, "kind") {
         "trust" => {
             (trust_change(field(entry, "from"), field(entry, "to")).0) " "

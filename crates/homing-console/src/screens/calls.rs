@@ -23,14 +23,17 @@ pub(super) async fn render(visit: &Visit) -> Result<Screen, ApiError> {
     let is_set = |name: &&str| !matches!(visit.query.text(name), "" | "false" | "0");
     let outcomes: Vec<_> = ["denied", "failed"].into_iter().filter(is_set).collect();
     let texts = FILTERS.map(|(_, name, _)| (name, visit.query.optional(name)));
+
     let flags =
         texts.iter().filter_map(|(name, value)| Some(format!(" --{name} {}", argument((*value)?))));
     let flags: String = flags.chain(outcomes.iter().map(|name| format!(" --{name}"))).collect();
+
     let limit = CALLS_READ_MAX.to_string();
     let mut query = [&texts[..], &[("limit", Some(limit.as_str()))]].concat();
     query.extend(outcomes.iter().map(|name| (*name, Some("true"))));
     query.push(("before", visit.query.optional("before")));
     let path = with_query(op::CALLS, &query);
+
     // A name that is half typed is an error, which must not replace the form.
     let list = visit.fetch::<CallList>(&path).await;
     let body = html! { section.card aria-label="Call log" {
@@ -53,6 +56,7 @@ pub(super) async fn render(visit: &Visit) -> Result<Screen, ApiError> {
             (ui::code("homing calls --all")) " also lists the requests that set up MCP sessions."
         }
     } };
+
     let summary =
         format!("The latest calls to and from {}, without their contents.", visit.label());
     Ok(Screen::new("Calls", &summary, body).source(&format!("homing calls{flags}"), &path))
@@ -86,6 +90,7 @@ fn table(visit: &Visit, list: &CallList, is_filtered: bool) -> Html {
 fn row(visit: &Visit, call: &Call) -> Html {
     let name = call.peer_name.clone().or_else(|| call.peer.map(|id| id.fmt_short()));
     let name = untrusted(name.as_deref().unwrap_or("unknown"));
+
     let tone = match call.outcome {
         CallOutcome::Ok => Tone::Good,
         CallOutcome::Denied => Tone::Bad,
@@ -93,6 +98,7 @@ fn row(visit: &Visit, call: &Call) -> Html {
     };
     let is_ok = call.outcome == CallOutcome::Ok;
     let outcome = if is_ok { "Served".to_owned() } else { capitalize(call.outcome.label()) };
+
     let subject = call.resource.as_deref().or(call.prompt.as_deref()).or(call.path.as_deref());
     let subject = subject.or(call.reference.as_deref()).or(call.content.as_deref());
     let request = match (call.tool.as_ref().or(call.task.as_ref()), &call.method) {
@@ -100,7 +106,10 @@ fn row(visit: &Visit, call: &Call) -> Html {
         (None, Some(method)) => format!("{method} {}", subject.unwrap_or_default()),
         (None, None) => call.kind.label().to_owned(),
     };
+
+    // The badge already says that the call was denied.
     let error = call.error.as_deref().filter(|error| *error != Code::PolicyDenied.as_str());
+
     ui::cells(&[
         &time(call.at),
         &html! {

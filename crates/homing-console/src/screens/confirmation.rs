@@ -22,12 +22,14 @@ const NAMED_MAX: usize = 50;
 
 pub(super) async fn render(visit: &Visit, verb: &str) -> Result<Screen, ApiError> {
     let (fleet, _) = fleets::choose(visit).await?.ok_or_else(super::missing)?;
+
     // `console-admin` covers removals, and no other signature.
     if verb == "remove" && fleet.can_sign {
         check_admin(&visit.session)?;
     } else {
         fleets::check_signer(visit, &fleet)?;
     }
+
     let id = visit.query.text("id");
     let (label, effects) = match verb {
         "rename" => assigning(visit, &fleet, id, assignment::renaming).await?,
@@ -37,6 +39,7 @@ pub(super) async fn render(visit: &Visit, verb: &str) -> Result<Screen, ApiError
         "close" => closure(&invitation(visit, &fleet, id).await?),
         _ => extension(&invitation(visit, &fleet, id).await?),
     };
+
     let (title, next) =
         (format!("{} {label}", ui::format::capitalize(verb)), source("/agents", &fleet));
     let values = [
@@ -54,14 +57,17 @@ pub(super) async fn render(visit: &Visit, verb: &str) -> Result<Screen, ApiError
         }
     } };
     let form = forms::action(visit, &format!("/fleet/{verb}"), &values, controls);
+
     let summary = format!("Nothing changes in fleet {} until you confirm.", fleet.name);
     let body = html! { div.narrow { (ui::card("What will happen", form)) } };
+
     let operand = match verb {
         "rename" => " NAME",
         "retag" => " TAG",
         _ => "",
     };
     let command = format!("homing fleet {verb} {}{operand} --fleet {}", argument(id), fleet.name);
+
     Ok(Screen { live: false, ..Screen::new(&title, &summary, body).source(&command, "") })
 }
 
@@ -110,9 +116,13 @@ fn basis(plan: Option<&Plan>) -> Html {
 async fn removal(visit: &Visit, fleet: &Fleet, id: &str) -> Result<(String, Html), ApiError> {
     let roster: FleetMembers = visit.fetch(&source(op::FLEET_MEMBERS, fleet)).await?;
     let label = fleets::summary(member(&roster, fleet, id)?).label();
+
+    // A peer's console may not ask for a preview, so there the page describes the removal in
+    // general terms.
     let is_local = visit.session.backend.is_local();
     let plan =
         if is_local { preview(visit, fleet, "remove", id).await? } else { FleetPreview::default() };
+
     let effects = html! {
         p {
             (label) " loses access to every member, and its open streams are closed. Its key cannot "

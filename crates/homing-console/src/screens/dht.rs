@@ -22,13 +22,17 @@ pub(super) async fn render(visit: &Visit) -> Result<Screen, ApiError> {
         let summary = "The DHT is off. Agents are found through neighbours and gossip only.";
         return Ok(Screen::new("DHT", summary, advice).source("homing info", op::INFO));
     }
+
     let stats: DhtStats = visit.fetch(op::DHT_STATS).await?;
     let contacts = visit.fetch::<DhtPeers>(op::DHT_PEERS).await?.peers;
+
+    // A failed lookup is shown below its form, and leaves the rest of the page in place.
     let key = visit.query.optional("key");
     let lookup = match key {
         Some(key) => Some(look_up(visit, key).await),
         None => None,
     };
+
     let body = html! {
         (figures(&stats))
         div.columns {
@@ -47,6 +51,7 @@ pub(super) async fn render(visit: &Visit) -> Result<Screen, ApiError> {
             }
         }
     };
+
     let screen = Screen::new("DHT", summary(&stats), body)
         .source("homing dht stats", op::DHT_STATS)
         .source("homing dht peers", op::DHT_PEERS)
@@ -115,10 +120,12 @@ fn steps(lookup: &DhtLookup) -> Html {
             } }
         }
     } };
+
     let (tone, title) = match lookup.values.len() {
         0 => (Tone::Warn, "No record found".to_owned()),
         found => (Tone::Good, format!("Found {}", count(found, "record"))),
     };
+
     html! {
         (ui::callout(tone, &title, html! {
             @for value in &lookup.values {

@@ -82,31 +82,34 @@ impl Directory {
         let members = || memberships.iter().map(|(_, member)| *member);
         let mut agent = KnownAgent {
             peer,
-            path: known.and_then(|it| it.path.clone()),
-            online: known.is_some_and(|it| it.online),
-            rtt_ms: known.and_then(|it| it.rtt_ms),
+            path: known.and_then(|known| known.path.clone()),
+            online: known.is_some_and(|known| known.online),
+            rtt_ms: known.and_then(|known| known.rtt_ms),
             trust: grant.map_or(TrustState::Mutual, |entry| entry.trust.state),
             fleets: members().map(|member| member.membership.fleet.clone()).collect(),
-            services: known.map_or_default(|it| it.services.clone()),
-            tags: known.map_or_default(|it| it.tags.clone()),
-            software: known.and_then(|it| it.software.clone()),
-            outdated: known.is_some_and(|it| it.outdated),
-            last_seen: known.and_then(|it| it.last_seen),
+            services: known.map_or_default(|known| known.services.clone()),
+            tags: known.map_or_default(|known| known.tags.clone()),
+            software: known.and_then(|known| known.software.clone()),
+            outdated: known.is_some_and(|known| known.outdated),
+            last_seen: known.and_then(|known| known.last_seen),
         };
+
         if !memberships.is_empty() {
             agent.online = members().any(|member| member.online);
             agent.tags = members().flat_map(|member| member.membership.tags.clone()).collect();
             agent.tags.sort_unstable();
             agent.tags.dedup();
         }
+
         if agent.peer.node_id == visit.node_id() {
             agent.online = true;
             agent.services.clone_from(&visit.info.services);
             agent.software = Some(format!("homing {}", visit.info.version));
         }
+
         let has_expired = !memberships.is_empty() && members().all(FleetMember::has_dropped_out);
         let state = if has_expired { State::Expired } else { State::of_agent(visit, &agent) };
-        Row { agent, state, alias: known.and_then(|it| it.peer.name.clone()), memberships }
+        Row { agent, state, alias: known.and_then(|known| known.peer.name.clone()), memberships }
     }
 }
 

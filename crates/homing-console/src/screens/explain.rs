@@ -49,14 +49,23 @@ pub(super) async fn render(visit: &Visit) -> Result<Screen, ApiError> {
     let text = |name: &str| {
         let typed = visit.query.text(name);
         let is_agent = name == "from" || name == "to";
-        member_name(&rosters, typed).filter(|_| is_agent).unwrap_or_else(|| typed.to_owned())
+        if is_agent && let Some(member) = member_name(&rosters, typed) {
+            return member;
+        }
+        typed.to_owned()
     };
+
+    // The command takes the required fields by position, and the others as flags.
     for (index, (_, name, _)) in FIELDS.into_iter().enumerate() {
-        let Some(value) = visit.query.optional(name).map(|_| text(name)) else { continue };
+        if visit.query.optional(name).is_none() {
+            continue;
+        }
+        let value = text(name);
         let flag = if index < REQUIRED { String::new() } else { format!("--{name} ") };
         command.push_str(&format!(" {flag}{}", argument(&value)));
         request.insert(name.to_owned(), value.into());
     }
+
     let is_complete = FIELDS[..REQUIRED].iter().all(|(_, name, _)| request.contains_key(*name));
     let result = if is_complete {
         let reply = visit.session.backend.post(op::EXPLAIN, Value::Object(request)).await;
@@ -68,6 +77,7 @@ pub(super) async fn render(visit: &Visit) -> Result<Screen, ApiError> {
         "homing explain CALLER HOST SERVICE".clone_into(&mut command);
         ui::empty("Enter a caller, a host and a service.", "")
     };
+
     let (required, optional) = FIELDS.split_at(REQUIRED);
     let form = html! { form.stack {
         @for fields in [required, optional] { div.toolbar { @for (label, name, example) in fields {
@@ -77,6 +87,7 @@ pub(super) async fn render(visit: &Visit) -> Result<Screen, ApiError> {
     } };
     let body = html! { (ui::card("Call", form)) (ui::card("Steps", result)) };
     let summary = "Checks what one agent needs to call a service of another.";
+
     // An explanation can contact other agents, so it is not repeated unasked.
     Ok(Screen { live: false, ..Screen::new("Explain a call", summary, body).source(&command, "") })
 }
@@ -95,6 +106,7 @@ fn steps(explanation: &Explanation) -> Html {
         .steps
         .iter()
         .any(|step| step.step == "rule" && step.state == StepState::Ok && step.hint.is_some());
+
     let (tone, verdict) = match (first(StepState::Failed), first(StepState::Unknown)) {
         (Some(failed), _) => (Tone::Bad, format!("The call fails at this step: {}", failed.step)),
         (None, _) if is_partial => {
@@ -106,6 +118,7 @@ fn steps(explanation: &Explanation) -> Html {
         }
         (None, None) => (Tone::Good, "The call works now".to_owned()),
     };
+
     html! {
         (ui::callout(tone, &verdict, html! {
             p { "This judges the present rules and state. An earlier call may have met others." }

@@ -22,14 +22,17 @@ pub(super) async fn render(visit: &Visit) -> Result<Screen, ApiError> {
     let Some((fleet, switcher)) = fleets::choose(visit).await? else {
         return Ok(fleets::without_fleet("History"));
     };
+
     let path = source(op::FLEET_HISTORY, &fleet);
     let changes = visit.fetch::<FleetHistory>(&path).await?.changes;
     let current: FleetPolicy = visit.fetch(&source(op::FLEET_POLICY, &fleet)).await?;
+
     let is_latest =
         |change: &SignedChange| change.policy_version.map(u64::from) == Some(current.version);
     // Two signers can use the same version, and the list does not say whose policy won.
     let has_conflict = changes.iter().filter(|change| is_latest(change)).count() > 1;
     let may_sign = fleets::check_signer(visit, &fleet).is_ok();
+
     let rows = html! { @for change in changes.iter().rev().skip(visit.offset("offset")).take(PAGE_ROWS) {
         tr { (cells(&[
             &time(change.at),
@@ -41,6 +44,7 @@ pub(super) async fn render(visit: &Visit) -> Result<Screen, ApiError> {
             },
         ])) }
     } };
+
     let columns = ["When", "Signed by", "Change", "Policy"];
     let list = html! {
         (ui::table("Signed changes", &columns, rows, ui::empty("Nothing has been signed yet.", "")))
@@ -51,6 +55,7 @@ pub(super) async fn render(visit: &Visit) -> Result<Screen, ApiError> {
         }
     };
     let body = html! { (switcher) (ui::card("Signed changes", list)) };
+
     let name = &fleet.name;
     let summary = format!("{}, the latest first.", count(changes.len(), "signed change"));
     Ok(Screen::new(&format!("History of {name}"), &summary, body)

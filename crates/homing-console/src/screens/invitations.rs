@@ -135,6 +135,7 @@ fn row(fleet: &Fleet, status: &InvitationStatus) -> Html {
     };
     let query = [("fleet", Some(fleet.id.as_str())), ("q", Some(invitation.id.as_str()))];
     let is_endless = invitation.expires.0 >= NEVER;
+
     ui::cells(&[
         &html! {
             p.name { (untrusted(&label(invitation))) }

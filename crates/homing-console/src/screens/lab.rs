@@ -28,6 +28,7 @@ pub(super) async fn render(visit: &Visit) -> Result<Screen, ApiError> {
         run => Some(run?),
     };
     let request = run.as_ref().map_or(EXAMPLE, |run| run.request.clone());
+
     let body = html! {
         @if visit.is_admin() { (card("Your fleet", forms::action(visit, "/plan", &[], form(&request)))) }
         @match &run {
@@ -43,6 +44,7 @@ pub(super) async fn render(visit: &Visit) -> Result<Screen, ApiError> {
             })),
         }
     };
+
     let arguments: Vec<_> = request.arguments().iter().map(|text| format::argument(text)).collect();
     Ok(Screen::new(
         "Lab",

@@ -32,8 +32,11 @@ pub(super) async fn render(visit: &Visit) -> Result<Screen, ApiError> {
     let (fleet, switcher) = fleets::choose(visit).await?.unzip();
     let (command, path) = source(visit, fleet.as_ref());
     let map: CallMap = visit.fetch(&path).await?;
+
     let search = visit.query.text("q").to_lowercase();
     let edges = selected(&map, &search, outcome(visit));
+
+    // A denial is explained for a tool that was denied, because a rule may cover only that tool.
     let fleet_name = fleet.as_ref().map(|fleet| fleet.name.as_str());
     let why = |edge: &CallEdge| {
         let tools = edges.iter().filter(|(other, _)| std::ptr::eq(*other, edge));
@@ -43,6 +46,7 @@ pub(super) async fn render(visit: &Visit) -> Result<Screen, ApiError> {
     let why_failed = |edge: &CallEdge| explain::of_edge(edge, None, fleet_name);
     let why_listed: &dyn Fn(&CallEdge) -> String =
         if outcome(visit) == "failed" { &why_failed } else { &why };
+
     let opened: Vec<_> = search.split_whitespace().map(tag_of).collect();
     let context = traffic::Context {
         opened: &opened,
@@ -50,6 +54,7 @@ pub(super) async fn render(visit: &Visit) -> Result<Screen, ApiError> {
         explain_failure: &why_failed,
         search: &|text| visit.link("q", text),
     };
+
     let drawn: Vec<_> = edges.iter().map(|(edge, _)| *edge).collect();
     let nothing =
         if map.edges.is_empty() { "No calls were made in this time." } else { "No call matches." };
@@ -62,6 +67,7 @@ pub(super) async fn render(visit: &Visit) -> Result<Screen, ApiError> {
         (gaps(visit, &map, fleet.is_some()))
         @if !edges.is_empty() { (ui::card("Edges", table(visit, &edges, why_listed))) }
     };
+
     let total =
         |part: fn(&CallEdge) -> u64| map.edges.iter().map(part).fold(0, u64::saturating_add);
     let summary = format!(
@@ -172,6 +178,7 @@ fn table(visit: &Visit, edges: &[Edge<'_>], why: &dyn Fn(&CallEdge) -> String) -
             },
         ])) }
     } };
+
     let columns =
         ["Caller", "Host", "Service and tools", "Served", "Denied", "Failed", "Size", "Why"];
     html! {

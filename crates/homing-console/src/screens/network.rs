@@ -19,6 +19,7 @@ pub(super) async fn render(visit: &Visit) -> Result<Screen, ApiError> {
     let agents = visit.fetch::<AgentList>(&format!("{}?sort=rtt", op::AGENTS)).await?.agents;
     let mut relayed = visit.fetch::<Status>(op::STATUS).await?.peers;
     relayed.retain(|peer| peer.path.kind == PathKind::Relay && is_obstacle(peer));
+
     let (nat, summary) = match check.nat.as_str() {
         "none" => (
             "None",
@@ -35,12 +36,14 @@ pub(super) async fn render(visit: &Visit) -> Result<Screen, ApiError> {
         ),
         _ => ("Unknown", "The NAT has not been measured. That requires a reachable relay."),
     };
+
     let udp = |works: Option<bool>| {
         works.map_or("Unknown", |works| if works { "Works" } else { "No reply" })
     };
     let seen = |address: Option<std::net::SocketAddr>| {
         address.map_or("no public address".to_owned(), |a| format!("seen as {a}"))
     };
+
     let body = html! {
         (ui::tiles(&[
             ("NAT", &nat, &"measured over IPv4"),
@@ -75,6 +78,7 @@ pub(super) async fn render(visit: &Visit) -> Result<Screen, ApiError> {
             }
         }
     };
+
     Ok(Screen::new("Network", summary, body)
         .source("homing netcheck", op::NETCHECK)
         .source("homing status", op::STATUS))

@@ -17,7 +17,8 @@ pub(super) async fn render(visit: &Visit, service: &str) -> Result<Screen, ApiEr
     let path = with_query(op::SERVICE_OUTPUT, &[("service", Some(service))]);
     let ServiceOutput { name, lines, .. } = visit.fetch(&path).await?;
     let services = visit.fetch::<Services>(op::SERVICES).await?.services;
-    let fault = services.into_iter().find(|it| it.name == name).and_then(|it| it.error);
+    let fault = services.into_iter().find(|view| view.name == name).and_then(|view| view.error);
+
     let shown = &lines[lines.len().saturating_sub(LINES_MAX)..];
     let output = html! {
         @if let Some(last) = shown.last() {
@@ -29,6 +30,7 @@ pub(super) async fn render(visit: &Visit, service: &str) -> Result<Screen, ApiEr
             (empty("It has written nothing since it was started.", ""))
         }
     };
+
     let body = html! {
         @if let Some(fault) = fault {
             (ui::callout(Tone::Bad, "This service is down", html! {
@@ -38,6 +40,7 @@ pub(super) async fn render(visit: &Visit, service: &str) -> Result<Screen, ApiEr
         }
         (card("Output", output))
     };
+
     let summary = format!("The last {} of its output, oldest first.", count(shown.len(), "line"));
     let command = format!("homing logs --service {name}");
     Ok(Screen::new(&format!("Service {name}"), &summary, body).source(&command, ""))

@@ -89,6 +89,9 @@ fn action(text: &str) -> Html {
 fn details(text: &str) -> Vec<Details> {
     let document = text.parse::<Table>().unwrap_or_default();
     let rules = document.get("rule").or_else(|| document.get("rules")).and_then(Value::as_array);
+
+    // The parser drops comments, so they are read from the text and matched to the rules by
+    // position.
     let (mut notes, mut above) = (Vec::new(), Vec::new());
     for line in text.lines().map(str::trim) {
         if let Some(note) = line.strip_prefix('#') {
@@ -100,6 +103,7 @@ fn details(text: &str) -> Vec<Details> {
         }
         above.clear();
     }
+
     let plain = |value: &Value| value.as_str().map_or_else(|| value.to_string(), str::to_owned);
     let of_rule = |(index, rule): (usize, &Value)| {
         let limit = |key: &'static str| match rule.get(key)? {

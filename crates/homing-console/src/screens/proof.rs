@@ -21,6 +21,7 @@ pub(super) async fn render(visit: &Visit, index: u64) -> Result<Screen, ApiError
         .entries
         .first()
         .ok_or_else(|| ApiError::new(Code::NotFound, "this entry does not exist"))?;
+
     let (names, owner, text) =
         (Names::load(visit).await?, visit.node_id().to_string(), format!("{bundle:#}"));
     let body = html! { div.columns data-claims {
@@ -45,6 +46,8 @@ pub(super) async fn render(visit: &Visit, index: u64) -> Result<Screen, ApiError
             }))
         }
     } };
+
+    // Refreshing would discard what the user has edited in the proof.
     let screen = Screen::new(
         &format!("Audit entry {index}"),
         "Your browser checks this proof from the signed bytes.",

@@ -32,6 +32,7 @@ async fn list(visit: &Visit) -> Result<Vec<Reference>, ApiError> {
 pub(super) async fn render(visit: &Visit) -> Result<Screen, ApiError> {
     let references = list(visit).await?;
     let content: ContentList = visit.fetch(op::CONTENT).await?;
+
     let mut rows = Vec::new();
     for reference in references.iter().skip(visit.offset("offset")).take(PAGE_ROWS) {
         rows.push(row(visit, reference));
@@ -50,6 +51,7 @@ pub(super) async fn render(visit: &Visit) -> Result<Screen, ApiError> {
         "A reference is a signed name for content that changes.",
         "homing publish NAME --file FILE",
     );
+
     let body = html! {
         (card("References", html! {
             (ui::table("References", &columns, html! { @for row in &rows { (row) } }, none))
@@ -57,10 +59,14 @@ pub(super) async fn render(visit: &Visit) -> Result<Screen, ApiError> {
         }))
         (card("Content", files(visit, &content, &references)))
     };
+
     let summary = format!(
         "{}, {} at risk. {} stored.",
         count(references.len(), "reference"),
-        references.iter().filter(|r| matches!(tone(r), Tone::Warn | Tone::Bad)).count(),
+        references
+            .iter()
+            .filter(|reference| matches!(tone(reference), Tone::Warn | Tone::Bad))
+            .count(),
         count(content.items.len(), "file"),
     );
     Ok(Screen::new("References and content", &summary, body)
@@ -73,10 +79,13 @@ pub(super) async fn render_one(visit: &Visit, name: &str) -> Result<Screen, ApiE
     let missing = || {
         ApiError::new(Code::NotFound, "this reference is not known here").hint("homing ref list")
     };
-    let reference = references.iter().find(|r| r.reference == name).ok_or_else(missing)?;
+    let reference = references.iter().find(|known| known.reference == name).ok_or_else(missing)?;
+
+    // If the proof or the history fails, its card shows the error, and the page stays.
     let proof = visit.session.backend.call(&export(reference), None).await;
     let path = with_query(op::REFERENCE_HISTORY, &[("name", Some(&reference.reference))]);
     let past = visit.fetch::<ReferenceHistory>(&path).await;
+
     let body = html! {
         div.columns data-claims {
             (card("Current version", html! {
@@ -101,6 +110,7 @@ pub(super) async fn render_one(visit: &Visit, name: &str) -> Result<Screen, ApiE
             Err(error) => (ui::problem(error)),
         } }))
     };
+
     let summary = if reference.is_lasting() {
         "It lasts until it is withdrawn.".to_owned()
     } else {

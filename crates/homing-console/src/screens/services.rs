@@ -230,6 +230,7 @@ fn own(visit: &Visit, services: &[(Service, Option<ServiceView>)]) -> Html {
             },
         ])) }
     } };
+
     ui::table(
         "Own services",
         &["Service", "State", "Target", "Open streams", "Log"],

@@ -14,7 +14,8 @@ use crate::visit::{Screen, Visit};
 pub(super) async fn render(visit: &Visit) -> Result<Screen, ApiError> {
     let config: ConfigView = visit.fetch(op::CONFIG).await?;
     let (defaults, changed): (Vec<_>, Vec<_>) =
-        config.values.iter().partition(|s| s.origin == Origin::Default);
+        config.values.iter().partition(|setting| setting.origin == Origin::Default);
+
     let body = html! {
         form.toolbar role="search" data-instant {
             (forms::field("Search", "q", visit.query.text("q"), "key or description"))
@@ -30,6 +31,7 @@ pub(super) async fn render(visit: &Visit) -> Result<Screen, ApiError> {
             a href="/lab" { "Lab" } " finds discovery settings by simulation."
         }
     };
+
     let count = count_as(changed.len(), "setting is", "settings are");
     let summary = format!(
         "{count} configured. Flags override the environment, which overrides {}.",

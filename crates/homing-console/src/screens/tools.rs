@@ -104,6 +104,8 @@ fn offers<'a>(list: &'a ToolList, servers: &'a Servers<'a>, map: &'a CallMap) ->
         let key = (called.tool.as_str(), called.edge.service.as_str(), called.edge.to.node_id);
         calls.entry(key).or_default().push(&called.edge);
     }
+
+    // Each listed tool takes its calls out of the map, which leaves those of unlisted tools.
     let mut offers = Vec::new();
     for tool in &list.tools {
         let Some((server, hosts)) = servers.get(tool.server.as_str()) else { continue };
@@ -118,10 +120,13 @@ fn offers<'a>(list: &'a ToolList, servers: &'a Servers<'a>, map: &'a CallMap) ->
             calls: own.flatten().collect(),
         });
     }
+
     let mut unlisted = BTreeMap::<_, Vec<&CallEdge>>::new();
     for ((name, service, id), edges) in calls {
         // Anyone can ask for a made-up tool, so only a served call shows that it exists.
         let Some(served) = edges.iter().copied().find(|edge| edge.served > 0) else { continue };
+
+        // Hosts with the same tags share a row. A host without tags has its own.
         let replicas = (&served.to.tags, served.to.tags.is_empty().then_some(id));
         unlisted.entry((name, service, replicas)).or_default().extend(edges);
     }
@@ -129,6 +134,7 @@ fn offers<'a>(list: &'a ToolList, servers: &'a Servers<'a>, map: &'a CallMap) ->
         let hosts = calls.iter().map(|edge| &edge.to).collect();
         offers.push(Offer { name, service, description: None, hosts, calls });
     }
+
     offers.sort_by_cached_key(|offer| Reverse(offer.totals()));
     offers
 }
@@ -169,6 +175,7 @@ fn offer_table(visit: &Visit, offers: &[Offer<'_>]) -> Html {
             &ui::trouble(Tone::Warn, failed, "failed"),
         ])) }
     } };
+
     let nothing = match visit.query.optional("q") {
         Some(_) => empty("No tool matches.", ""),
         None => empty(
@@ -176,6 +183,7 @@ fn offer_table(visit: &Visit, offers: &[Offer<'_>]) -> Html {
             "homing mcp expose -- COMMAND",
         ),
     };
+
     html! {
         div.long { (ui::table("Tools", &["Tool", "Offered by", "Served", "Denied", "Failed"], rows, nothing)) }
         (ui::pager(visit, "offset", offers.len()))
@@ -189,7 +197,7 @@ fn offer_table(visit: &Visit, offers: &[Offer<'_>]) -> Html {
 /// Lists the servers that match the search or have a tool that does, the failing ones first.
 fn server_table(visit: &Visit, servers: &Servers<'_>, found: &[Offer<'_>], search: &str) -> Html {
     let found: BTreeSet<_> =
-        found.iter().flat_map(|it| &it.hosts).map(|host| host.node_id).collect();
+        found.iter().flat_map(|offer| &offer.hosts).map(|host| host.node_id).collect();
     let is_found = |host: &MapAgent| {
         found.contains(&host.node_id)
             || search.split_whitespace().all(|word| map::describes(word, host))
@@ -197,6 +205,7 @@ fn server_table(visit: &Visit, servers: &Servers<'_>, found: &[Offer<'_>], searc
     let mut shown: Vec<_> =
         servers.values().filter(|(_, hosts)| hosts.iter().any(is_found)).collect();
     shown.sort_by_key(|(server, _)| server.error.is_none());
+
     let rows = html! { @for (server, hosts) in shown {
         tr { (cells(&[
             &html! {
@@ -211,6 +220,7 @@ fn server_table(visit: &Visit, servers: &Servers<'_>, found: &[Offer<'_>], searc
             },
         ])) }
     } };
+
     ui::table(
         "Servers",
         &["Server", "Tools"],

@@ -133,14 +133,16 @@ pub(super) fn grants(
     verdicts: &Verdicts,
     fleets: &[Fleet],
 ) -> Html {
-    let can_sign = |name: &&Name| fleets.iter().any(|it| it.name == **name && it.can_sign);
+    let can_sign = |name: &&Name| fleets.iter().any(|fleet| fleet.name == **name && fleet.can_sign);
     let PeerStatus { peer, trust, .. } = &agent.status;
     let (id, name) = (peer.node_id.to_string(), peer.label());
     let values = [("peer", id.as_str()), ("name", name.as_str())];
     let entry = list.entries.iter().find(|entry| entry.peer.node_id == peer.node_id);
+
     // A revocation is right whatever has changed, so only the other forms are bound to the page.
     let basis = entry.and_then(|entry| entry.standing.basis.as_deref()).unwrap_or_default();
     let bound = [values[0], values[1], ("basis", basis)];
+
     html! {
         p.inline {
             @if agent.fleets.is_empty() || trust.state != TrustState::None { (peers::trust(trust.state)) }

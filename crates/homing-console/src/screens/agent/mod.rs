@@ -24,10 +24,14 @@ pub(super) async fn render(visit: &Visit, peer: &str) -> Result<Screen, ApiError
     let agent: AgentDetails = visit.fetch(&source).await?;
     let peer = &agent.status.peer;
     let id = peer.node_id;
+
     let rosters = if agent.fleets.is_empty() { Vec::new() } else { rosters::load(visit).await? };
     let all = || rosters.iter().flat_map(|roster| &roster.members);
     let memberships: Vec<_> = all().filter(|member| member.node_id == id).collect();
     let member = memberships.first().copied();
+
+    // It counts as expired only if it has dropped out of all its fleets. A more urgent state still
+    // comes first.
     let mut state = State::of_peer(visit, &agent.status, member);
     if member.is_some() && memberships.iter().all(|member| member.has_dropped_out()) {
         state = state.min(State::Expired);
@@ -36,11 +40,13 @@ pub(super) async fn render(visit: &Visit, peer: &str) -> Result<Screen, ApiError
         let online = member.is_some_and(|member| member.online);
         Presence::of(Some(&agent.status.path), online, agent.status.trust.state)
     });
+
     let members = all().count();
     let fleets = visit.fetch::<FleetList>(op::FLEETS).await?.fleets;
     let verdicts = access::Verdicts::load(visit, &agent, members).await;
     let trust_list = visit.fetch(op::TRUST).await?;
     let name = access::name(&trust_list, &agent, member);
+
     let body = html! {
         p.inline {
             (state)
@@ -73,6 +79,7 @@ pub(super) async fn render(visit: &Visit, peer: &str) -> Result<Screen, ApiError
             }
         }
     };
+
     Ok(Screen::new(&peer.label(), &summary(&agent.status, state, presence), body)
         .source(&format!("homing netcheck {}", peer.address), &source)
         .source(&format!("homing resolve {}", peer.address), ""))
@@ -112,6 +119,7 @@ fn membership(member: &FleetMember) -> Html {
             },
         ),
     ]);
+
     card(
         &format!("Member of {}", terms.fleet),
         html! {
@@ -126,9 +134,10 @@ fn membership(member: &FleetMember) -> Html {
 
 fn both_ends(visit: &Visit, agent: &AgentDetails, presence: Presence) -> Html {
     let status = &agent.status;
-    let ours = status.path.reason_text.as_deref().filter(|_| status.last_seen.is_some());
+    let ours = if status.last_seen.is_some() { status.path.reason_text.as_deref() } else { None };
     let theirs =
         agent.their_why.as_deref().or(ours.filter(|_| status.path.kind == PathKind::Direct));
+
     let ends = [
         (visit.label(), Some(&visit.info.network), ours),
         (status.peer.label(), agent.their_network.as_ref(), theirs),
@@ -142,6 +151,7 @@ fn both_ends(visit: &Visit, agent: &AgentDetails, presence: Presence) -> Html {
             ]))
         }
     } };
+
     let (received, sent) = (words::bytes(status.received_bytes), words::bytes(status.sent_bytes));
     html! {
         (path::draw(&visit.label(), &visit.info.network, agent, presence))

@@ -38,13 +38,18 @@ pub(super) async fn render(visit: &Visit) -> Result<Screen, ApiError> {
     let directory = Directory::load(visit).await?;
     let wanted = visit.query.optional("fleet");
     let mut rows = directory.rows(visit, wanted);
+    // The summary counts all rows, so it comes before the search.
     let summary = directory::summary(&rows, if wanted.is_some() { "member" } else { "agent" });
     rows.retain(|row| is_found(visit, row));
+
     // A name that is half typed selects no fleet, and must not replace the form with an error.
     let (fleet, switcher) = fleets::choose(visit).await.ok().flatten().unzip();
     let name = wanted.map(|text| fleet.as_ref().map_or(text, |fleet| fleet.name.as_str()));
+
+    // There can be any number of agents without access, so the daemon searches and pages them.
+    // Failing to list them matters only if they were asked for.
     let mut query =
-        ["q", "tag", "sort", "offset"].map(|it| (it, visit.query.optional(it))).to_vec();
+        ["q", "tag", "sort", "offset"].map(|key| (key, visit.query.optional(key))).to_vec();
     query.extend([("fleet", name), ("filter", Some(OTHERS))]);
     let others = visit.fetch::<AgentList>(&with_query(op::AGENTS, &query)).await;
     let filters = filters(visit, name, &rows, others.as_ref().map_or(0, |list| list.total));
@@ -52,9 +57,11 @@ pub(super) async fn render(visit: &Visit) -> Result<Screen, ApiError> {
         OTHERS => page_of_others(visit, others?).await?,
         filter => page(visit, rows, filter)?,
     };
+
     let roster =
-        fleet.and_then(|fleet| directory.rosters.iter().find(|it| it.fleet.id == fleet.id));
+        fleet.and_then(|fleet| directory.rosters.iter().find(|roster| roster.fleet.id == fleet.id));
     let invitations = invitations::render(visit, roster, switcher.unwrap_or_default()).await;
+
     let waiting = visit.pending.len();
     let body = html! {
         p.buttons {
@@ -69,6 +76,7 @@ pub(super) async fn render(visit: &Visit) -> Result<Screen, ApiError> {
         (requests::render(visit))
         (invitations)
     };
+
     let screen = Screen::new("Agents", &summary, body).source("homing status", op::STATUS);
     Ok(rosters::with_sources(screen, &directory.rosters)
         .source("homing trust list", op::TRUST)

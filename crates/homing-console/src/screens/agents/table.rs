@@ -55,11 +55,15 @@ pub(super) fn render(visit: &Visit, directory: &Directory, page: &[Row<'_>], tot
 fn cells(visit: &Visit, row: &Row<'_>, grant: Option<&TrustEntry>) -> Html {
     let agent = &row.agent;
     let is_self = agent.peer.node_id == visit.node_id();
+
     let ends = row.memberships.iter().filter_map(|(_, member)| fleets::expiry(member));
     let end = ends.chain(grant.and_then(|entry| entry.trust.expires)).min();
     let verb = if end > Some(Stamp::now()) { "expires " } else { "expired " };
+
+    // A failed attestation is already shown as the row's state.
     let verdict = visit.attestation.verdict_on(agent.peer.node_id);
-    let verdict = verdict.filter(|_| row.state != State::FailedAttestation);
+    let verdict = if row.state == State::FailedAttestation { None } else { verdict };
+
     let services: Vec<_> = agent.services.iter().map(|service| service.as_str()).collect();
     html! {
         td title=(agent.peer.address) {
