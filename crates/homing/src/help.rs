@@ -160,6 +160,7 @@ fn usage(error: &clap::Error, args: &[OsString]) -> ApiError {
                 .hint(help),
         };
     }
+
     // clap takes a word after the argument of `share` or `expose` for a subcommand in conflict.
     let (kind, argument) = match (error.kind(), context(error, ContextKind::InvalidSubcommand)) {
         (ErrorKind::ArgumentConflict, Some(word)) => (ErrorKind::UnknownArgument, Some(word)),
@@ -177,6 +178,8 @@ fn usage(error: &clap::Error, args: &[OsString]) -> ApiError {
             } else if help == "homing mcp call --help" {
                 help = TOOL_ARGUMENTS.to_owned();
             }
+
+            // A stray URL or variable may hold a secret, which the message must not repeat.
             let is_value = word.contains("://")
                 || (word.contains('=') && args.iter().any(|it| it == "expose"));
             let word =
@@ -186,6 +189,8 @@ fn usage(error: &clap::Error, args: &[OsString]) -> ApiError {
         (ErrorKind::MissingRequiredArgument, Some(what)) => format!("{what} is missing"),
         _ => first_lines(error),
     };
+
+    // Our own guesses come first, then clap's suggestion, and the general help last.
     let unknown =
         [ContextKind::InvalidSubcommand, ContextKind::InvalidValue, ContextKind::InvalidArg];
     let unknown = unknown.into_iter().find_map(|kind| context(error, kind)).unwrap_or_default();
@@ -194,12 +199,14 @@ fn usage(error: &clap::Error, args: &[OsString]) -> ApiError {
     if let Some(meant) = guess(&words, if is_unknown { &unknown } else { "" }) {
         return ApiError::new(Code::Usage, message).hint(meant);
     }
+
     let cause = error.source().and_then(|cause| cause.downcast_ref());
     if let Some(LabelError::Character { what: "service", .. }) = cause
         && let Some((_, service)) = unknown.split_once('/')
     {
         return ApiError::new(Code::Usage, message).hint(format!("give only the name: {service}"));
     }
+
     let suggestion = [ContextKind::SuggestedArg, ContextKind::SuggestedSubcommand]
         .into_iter()
         .chain([ContextKind::SuggestedValue])

@@ -53,23 +53,28 @@ fn run() -> ExitCode {
     };
     core_dumps::disable_for(&cli.command);
     commands::config::warn_about_typos();
+
     let serves = cli.command.serves();
     let session = match session::Session::open(&cli.global, &cli.command) {
         Ok(session) => session,
         Err(error) => return output::fail(&error, cli.global.format()),
     };
+
     // The commands that start a daemon report a damaged file.
     let variables = outbound::effective(&session.home).unwrap_or_else(|_| Variables::of_process());
     Outbound::new(&variables).install();
+
     let runtime = match session::runtime(serves) {
         Ok(runtime) => runtime,
         Err(error) => return session.fail(&error),
     };
+
     let outcome = runtime.block_on(commands::run(&session, cli.command, cli.timeout_scope));
     runtime.block_on(session.note_version_skew());
     homing_content::content::folder::finish_updates();
     // A thread blocked on the terminal must not prevent the process from exiting.
     runtime.shutdown_background();
+
     if serves && let Err(error) = &outcome {
         commands::last_start::roll_back_in_place(error);
         commands::service::lifecycle::report_failure(error);

@@ -73,6 +73,7 @@ impl<'a> Invocation<'a> {
             Format::Jsonl => "-o jsonl",
             Format::Name => "-o name",
         };
+
         let omit = format!("omit {option}");
         let (why, hint) = match self.name.as_str() {
             "completions" => ("it prints a shell script", omit),
@@ -127,6 +128,7 @@ impl<'a> Invocation<'a> {
         if *name == "daemon run" && arguments.get_flag("detached") {
             return Ok(());
         }
+
         let Ok(start) = StartArgs::from_arg_matches(arguments) else { return Ok(()) };
         if *name == "service install" && start.takeover {
             return Err(self
@@ -134,6 +136,7 @@ impl<'a> Invocation<'a> {
                 .why("a service starts with the saved flags, and --takeover is never saved")
                 .hint(format!("{HOMING} up --takeover, then: {HOMING} service install")));
         }
+
         let settings = start.settings();
         for (at, (key, value)) in settings.iter().enumerate() {
             let later =

@@ -44,6 +44,7 @@ impl Session {
         {
             home = home.with_identity(file);
         }
+
         let mut session = Self {
             home,
             home_given: global.home.is_some(),
@@ -55,6 +56,7 @@ impl Session {
         if let Some(home) = role::implied_home(&session, command)? {
             session = session.with_home(home);
         }
+
         // A background daemon is always given `--home`, even if its user needs none.
         if !Home::locate(None).is_ok_and(|implied| implied.dir() == session.home.dir()) {
             HomeFlag::install(session.home.dir());

@@ -85,6 +85,7 @@ pub(crate) async fn run(session: &Session, mut args: AttestArgs) -> Outcome {
     {
         return Err(ApiError::new(Code::Usage, "arguments must come after the subcommand"));
     }
+
     match args.command.take() {
         Some(AttestCommand::Status) => status(session).await,
         Some(AttestCommand::Service { service, require }) => {
@@ -101,6 +102,7 @@ pub(crate) async fn run(session: &Session, mut args: AttestArgs) -> Outcome {
                     None => publish(session, &args).await,
                 }
             };
+
             let Some(limit) = session.timeout else { return work.await };
             let late = |_| {
                 ApiError::new(Code::Timeout, "the evidence did not arrive in time")
@@ -139,6 +141,7 @@ async fn publish(session: &Session, args: &AttestArgs) -> Outcome {
         return Err(ApiError::new(Code::Usage, "--require needs a peer")
             .hint(format!("{HOMING} attest PEER --require tpm")));
     }
+
     let software = match &args.software {
         Some(file) => Some(software::statement(session, file.as_deref()).await?),
         None => None,
@@ -148,6 +151,7 @@ async fn publish(session: &Session, args: &AttestArgs) -> Outcome {
         .publish_evidence(&PublishEvidenceRequest { off: args.off, software })
         .await?;
     export(args, published.bundle.take())?;
+
     let (own, mark) = (published.own.as_ref(), session.out.good("✓"));
     session.finish(
         &published,

@@ -248,10 +248,12 @@ async fn prove(session: &Session, of: Option<&str>, id: u64, to: Option<&Path>) 
         let _ = tokio::time::timeout(COSIGNING_WAIT, client.audit_proof(id, None)).await;
         logs.refresh().map_err(|error| read_error(&error))?;
     }
+
     let (reader, index) = logs.locate(id).map_err(|error| read_error(&error))?;
     let mut bundle = reader.prove(index).map_err(|error| read_error(&error))?;
     let added = add_anchors(&reader.dir().with_file_name(""), reader, index, &mut bundle);
     added.map_err(|error| anchor::failed(&error))?;
+
     let json = serde_json::to_string_pretty(&bundle).expect("our types serialise") + "\n";
     match to {
         None if session.out.format == Format::Jsonl => session.out.line(&bundle),

@@ -47,6 +47,7 @@ fn text(map: &CallMap) -> String {
         .list("LAST DENIED BY", |edge| &edge.rule)
         .optional(&["BYTES", "FAILED"])
         .render_or(&format!("no calls are known from the last {window}\n"));
+
     if !map.tools.is_empty() {
         text.push('\n');
         text.push_str(&tools(map));
@@ -55,6 +56,8 @@ fn text(map: &CallMap) -> String {
         text.push('\n');
         text.push_str(&shares(map));
     }
+
+    // Many agents may be missing for the same reason, so each reason gets one line.
     let mut reasons = BTreeMap::<&str, Vec<String>>::new();
     for missing in &map.missing {
         reasons.entry(&missing.reason).or_default().push(label(&missing.agent));

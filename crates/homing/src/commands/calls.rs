@@ -105,12 +105,14 @@ pub(crate) async fn run(session: &Session, args: CallsArgs) -> Outcome {
 
 async fn list(session: &Session, query: &CallQuery, all: bool) -> Outcome {
     let list = match session.client()?.calls(query).await {
+        // The call log is on disk, so it can be read without the daemon.
         Err(error) if error.code == Code::DaemonNotRunning && session.home.dir().is_dir() => {
             let calls = Filter::new(query, None)?.read(session.home.dir())?;
             CallList { calls, ..Default::default() }
         }
         answer => answer?,
     };
+
     if session.out.format == Format::Jsonl {
         for call in &list.calls {
             session.out.line(call);
@@ -126,8 +128,12 @@ async fn list(session: &Session, query: &CallQuery, all: bool) -> Outcome {
         let ids = || list.calls.iter().map(|call| call.id.to_string()).collect();
         session.out.result(&list, ids, || table(&list.calls));
     }
+
     let is_full = query.limit.is_some_and(|limit| list.calls.len() == limit as usize);
-    if let Some(first) = list.calls.first().filter(|_| is_full && session.out.format.is_text()) {
+    if is_full
+        && session.out.format.is_text()
+        && let Some(first) = list.calls.first()
+    {
         output::inform(&format!("for earlier calls, add --before {} or --limit N", first.id));
     }
     warn_of_dropped(session, &list);
@@ -137,6 +143,7 @@ async fn list(session: &Session, query: &CallQuery, all: bool) -> Outcome {
 async fn prove(session: &Session, id: u64, to: Option<&Path>) -> Outcome {
     let proof = session.client()?.call_proof(id).await?;
     let text = serde_json::to_string_pretty(&proof).expect("our types serialise") + "\n";
+
     match to {
         None if session.out.format == Format::Jsonl => session.out.line(&proof),
         None => output::print(&text),
@@ -157,6 +164,7 @@ async fn prove(session: &Session, id: u64, to: Option<&Path>) -> Outcome {
             session.out.advise(&format!("check it: {HOMING} verify {}", shell_path(path)));
         }
     }
+
     if proof.audit.witnesses.is_empty() {
         session
             .out

@@ -219,6 +219,7 @@ fn table(listing: &Listing) -> String {
         let table = table.column("VALUE", |e| plain(&e.value)).column("FROM", |e| &e.origin);
         return table.column("DESCRIPTION", |entry| entry.about).render();
     };
+
     // A terminal gets each description on its own line, and long values such as tickets are cut.
     let keys = listing.values.iter().map(|entry| entry.key.len()).max().unwrap_or(0);
     let room = width.saturating_sub(keys + "    default".len()).max(16);
@@ -235,6 +236,7 @@ fn table(listing: &Listing) -> String {
         }
         [parts.join("; ")]
     };
+
     table
         .column("VALUE", |entry| shortened(entry).unwrap_or_else(|| plain(&entry.value)))
         .list("FROM", |entry| entry.origin.split(' ').next())
@@ -264,17 +266,21 @@ fn unknown(key: &str) -> ApiError {
 fn set(session: &Session, key: &str, value: Option<&str>) -> Outcome {
     session.home.ensure().map_err(api_error)?;
     let file = session.home.config();
+
+    // A saved flag would outrank the file, so it is removed.
     let mut saved = SavedFlags::read(&session.home).map_err(api_error)?;
     let mut changed = config::set(&file, key, value).map_err(api_error)?;
     if saved.remove(key) {
         saved.write().map_err(api_error)?;
         changed = true;
     }
+
     if let Some(variable) = Key::find(key).map(Key::variable)
         && std::env::var_os(&variable).is_some_and(|value| !value.is_empty())
     {
         output::inform(&format!("warning: {variable} is set and takes precedence"));
     }
+
     let facts = facts(session, None, Some(changed));
     let text = match (changed, value) {
         (false, _) => "unchanged\n".to_owned(),

@@ -95,11 +95,15 @@ struct Stopped {
 }
 
 pub(crate) async fn stop(session: &Session, grace: Grace) -> Outcome {
+    // Pending restarts are cancelled first, or they would bring the daemon back.
     restart::cancel(session);
     let was_waiting = lifecycle::cancel_restart(session).await?;
+
+    // Only the running daemon knows all its flags, so it is asked before it stops.
     let anchors_updates = Unsent::is_possible(session).await;
     let status = drain_and_stop(session, grace).await?;
     let unsent = Unsent::read(session, anchors_updates && status.is_some());
+
     let changed = was_waiting || status.is_some();
     let status = status.unwrap_or_default();
     let stopped = Stopped {
@@ -115,6 +119,7 @@ pub(crate) async fn stop(session: &Session, grace: Grace) -> Outcome {
         (true, 0) => "✓ daemon stopped\n".to_owned(),
         (true, _) => format!("daemon stopped; {}\n", drain::describe_cut(&status)),
     });
+
     drain::warn_if_undelivered(&status);
     unsent.warn();
     if let Some(advice) = role::running_beside(session) {

@@ -61,6 +61,7 @@ pub(crate) async fn run(session: &Session, args: &RunArgs) -> Outcome {
             log,
         })
     };
+
     let key_file = session.identity_file().await.unwrap_or_else(|_| session.home.identity());
     // A working key is usually issued for a new host, and its grants need a confirmation there.
     let is_issued = || {
@@ -69,6 +70,7 @@ pub(crate) async fn run(session: &Session, args: &RunArgs) -> Outcome {
     };
     let mut notes =
         Vec::from_iter(left_behind(session).filter(|_| key_file.exists() && !is_issued()));
+
     if !args.detached {
         notes
             .extend(identity_file::mount_warning(&key_file).map(|text| format!("warning: {text}")));
@@ -81,6 +83,7 @@ pub(crate) async fn run(session: &Session, args: &RunArgs) -> Outcome {
         };
         return serve(session, serving, ready).await.inspect(|_| owners.finish());
     }
+
     // This fails only for a process group leader, which is sufficiently detached.
     let _ = nix::unistd::setsid();
     let ready = |_| {
@@ -96,6 +99,8 @@ pub(crate) async fn run(session: &Session, args: &RunArgs) -> Outcome {
         }
         notify_parent(&Ready { ready: true, notes });
     };
+
+    // The parent shows the error to the user, so this process only exits with its status.
     let outcome = async { serve(session, serving()?, ready).await };
     outcome.await.inspect(|_| owners.finish()).or_else(|error| {
         notify_parent(&error);
@@ -194,6 +199,7 @@ pub(crate) async fn serve(
             ApiError::new(Code::Internal, format!("cannot start logging: {source}"))
         }
     })?;
+
     let home = session.home.clone();
     let mut builder = Node::builder().home_at(home).environment(true).takeover(serving.takeover);
     builder = builder.program(super::program_path::current().ok());
@@ -202,22 +208,27 @@ pub(crate) async fn serve(
             builder = builder.set(setting.key, value.to_string());
         }
     }
+
     let client = session.client()?.clone();
     // Once an upgrade has replaced the binary, its path can no longer be looked up.
     let program = launch::program();
+
     lifecycle::take_over(session).await?;
     // A request left over from a crash is not meant for this process.
     restart::take_request(session);
+
     let start = LastStart::of_process(&session.home, &layers, &serving.settings);
     let ready = |_: &Node| {
         start.record(&session.home);
         ready(client);
     };
     let cause = daemon::run_until_stopped(builder, ready).await?;
+
     // A signal that arrives while the daemon drains for a restart ends it for good.
     if !restart::take_request(session) || cause == daemon::StopCause::Signal {
         return Ok(lifecycle::exit_status(cause));
     }
+
     systemd::notify("RELOADING=1", "restarting");
     homing_content::content::folder::finish_updates();
     Err(launch::cannot_run(last_start::restart_in_place(&program?, &session.home)))

@@ -58,6 +58,8 @@ struct DelegationResult {
 pub(super) async fn delegate(session: &Session, name: &str, to: &Path) -> Outcome {
     let known = session.client()?.export_reference(name).await?;
     let (owner, reference) = (key::own(session).await?, parse(name)?);
+
+    // Each withdrawal gives the reference a new key. The present one is found by its IPNS name.
     let key = (0..GENERATIONS_MAX)
         .map(|generation| reference.derive_key(&owner, generation))
         .find(|key| IpnsName::of(key.public()).to_string() == known.ipns);
@@ -65,6 +67,7 @@ pub(super) async fn delegate(session: &Session, name: &str, to: &Path) -> Outcom
         ApiError::new(Code::Usage, format!("{name} is not one of this agent's references"))
             .hint(format!("{HOMING} ref list"))
     })?;
+
     let delegation = Delegation {
         schema: SCHEMA.to_owned(),
         owner: owner.node_id(),
@@ -74,6 +77,7 @@ pub(super) async fn delegate(session: &Session, name: &str, to: &Path) -> Outcom
     };
     let json = Zeroizing::new(serde_json::to_string_pretty(&delegation).expect("plain values"));
     write_new(to, json.as_bytes(), 0o600)?;
+
     let (file, reference) = (to.display().to_string(), name.to_owned());
     let schema = "homing.delegation_written/v1";
     let written = DelegationResult { schema, reference, ipns: known.ipns, file };
@@ -102,10 +106,12 @@ pub(super) async fn publish(
     }
     let value = content_path(value.trim())
         .map_err(|e| ApiError::new(Code::Usage, e.to_string()).hint("publish a CID or a path"))?;
+
     let (key, binding) = open(file, &delegation)?;
     let reference = format!("{}/{}", delegation.owner, delegation.name);
     let (sequence, trail) = next_place(session, &reference, &value).await?;
     let binding = current_binding(session, &reference, binding).await?;
+
     let (lifetime, ttl) = (times.0.unwrap_or(LIFETIME_LASTING), times.1.unwrap_or(TTL));
     if lifetime > REFERENCE_LIFETIME_MAX {
         return Err(ApiError::new(Code::Usage, "the lifetime must not exceed 366 days")
@@ -125,8 +131,10 @@ pub(super) async fn publish(
             .hint(format!("start the owner, and run there: homing ref renew {name}")),
             error => ApiError::new(Code::Usage, error.to_string()),
         })?;
+
     let signed = Reference { record, binding: Some(binding) };
     let changed = session.client()?.take_reference(&BASE64.encode(&signed.to_bytes())).await?;
+
     let done = Done::new(changed.changed);
     let until = homing_api::Stamp(ends);
     let text = || {

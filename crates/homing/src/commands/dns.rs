@@ -121,6 +121,7 @@ fn setup(resolver: Resolver, listen: SocketAddr) -> Setup {
             "sudo killall -HUP mDNSResponder",
         ),
     };
+
     let port = if port == PORT { String::new() } else { format!(" -p {port}") };
     let check = format!("dig @{ip}{port} AAAA NAME.{}", ZONES[0]);
     Setup { schema: "homing.dns_setup/v1", listen, files, command, check }

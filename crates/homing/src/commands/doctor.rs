@@ -91,6 +91,8 @@ fn identity(home: &Home, path: &Path) -> Check {
             let kind = key.certificate().map_or("", |_| ", a working key");
             Check::new("identity", Verdict::Ok, format!("{shown} is valid ({id}{kind})"))
         }
+
+        // A home that has been used needs its old key, so it must not be told to create one.
         Err(error) if error.code == Code::NotFound && was_used(home) => {
             let owner = Store::owner(&home.database()).ok().flatten();
             let owner =

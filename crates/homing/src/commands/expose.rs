@@ -227,7 +227,9 @@ pub(super) fn warn_of_other_names(session: &Session, service: &ServiceView, serv
             service.name
         ));
     }
+
     let port = service.target.port();
+    // Targets whose secrets are hidden may look the same although they differ.
     let is_known = shown::is_whole(&service.target);
     let is_same = |other: &&ServiceView| {
         other.name != service.name
@@ -236,6 +238,7 @@ pub(super) fn warn_of_other_names(session: &Session, service: &ServiceView, serv
                     && other.target.port() == port
                     && site(&other.target) == site(&service.target)))
     };
+
     let others = services.services.iter().filter(is_same);
     let others: Vec<_> = others.map(|other| other.name.as_str()).collect();
     if !others.is_empty() {

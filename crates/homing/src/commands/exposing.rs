@@ -212,11 +212,13 @@ impl<'a> ExposeOutput<'a> {
             let secrets = self.exposed.withheld.join("; ");
             session.out.advise(&format!("note: these are hidden from peers: {secrets}"));
         }
+
         if let Some(fault) = self.fault() {
             session.out.advise(&format!("warning: {} is saved, but down: {fault}", service.name));
         }
         warn_of_variables(session, service);
         warn_of_missing_script(session, service);
+
         if let Some(trial) = &self.trial {
             trial::warn(session, trial);
             let is_command = matches!(service.target, Target::Command { .. });
@@ -228,6 +230,7 @@ impl<'a> ExposeOutput<'a> {
                 ));
             }
         }
+
         if let Some(all) = &self.all {
             warn_of_other_names(session, service, all);
             if self.exposed.changed {

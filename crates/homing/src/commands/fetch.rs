@@ -77,11 +77,14 @@ pub(crate) async fn run(session: &Session, args: &FetchArgs) -> Outcome {
         Some(OutputTarget::File(path)) => Some(target_path(path)?),
         _ => None,
     };
+
+    // Other commands take a format after -o, so a file with such a name is probably a mistake.
     if let Some(OutputTarget::File(path)) = &args.output
         && let Some(word) = path.to_str().filter(|word| Format::from_str(word, false).is_ok())
     {
         output::inform(&format!("warning: this writes to ./{word}; for JSON output, use --json"));
     }
+
     let request = FetchRequest {
         what: args.what.clone(),
         from: args.from.clone(),
@@ -95,6 +98,7 @@ pub(crate) async fn run(session: &Session, args: &FetchArgs) -> Outcome {
         Some(path) => fetch.deliver(path).await?,
         None => fetch.store().await?,
     };
+
     for peer in &fetched.blamed {
         output::inform(&format!("warning: {} sent invalid data and was skipped", peer.label()));
     }
@@ -109,6 +113,7 @@ pub(crate) async fn run(session: &Session, args: &FetchArgs) -> Outcome {
             "note: this is a folder, and the path is its manifest; to use it, add -o DIRECTORY",
         );
     }
+
     session.finish(&fetched, || vec![fetched.path.clone()], || text(&fetched))
 }
 

@@ -53,6 +53,7 @@ pub(crate) async fn run(session: &Session, args: FleetArgs) -> Outcome {
     let daemon = launch::running(session).await?.and(Some(session.client()?));
     // A damaged configuration must not keep anyone from removing a member.
     let relays = config::resolved(session, &Vec::new()).map(|config| config.relays);
+
     let is_offline = args.offline;
     if is_offline && args.command.needs_network() {
         return Err(
@@ -60,6 +61,7 @@ pub(crate) async fn run(session: &Session, args: FleetArgs) -> Outcome {
         );
     }
     let daemon = daemon.filter(|_| !is_offline);
+
     let mut admin = Admin::new(keyring, daemon.map(|client| client as &dyn Daemon));
     if let Some(public) = super::public::servers(session, daemon).await {
         admin = admin.with_public_relays(public.relays);
@@ -72,9 +74,11 @@ pub(crate) async fn run(session: &Session, args: FleetArgs) -> Outcome {
     if !is_offline {
         admin = admin.online();
     }
+
     let mut context = Context { session, daemon, admin, has_own_keys, fleet: args.fleet };
     context.fleet = context.selected(args.command.fleet()).await?;
     let outcome = dispatch(&context, args.command).await;
+
     // A command that fails may still have created or replaced a key.
     if let Some(Err(error)) = args.keys.map(|dir| Elsewhere::remember(&session.home, &dir)) {
         context

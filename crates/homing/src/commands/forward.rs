@@ -104,6 +104,7 @@ async fn forward(
     super::warn_if_unknown(session, &to.peer).await;
     let connect_timeout = session.timeout.unwrap_or(CONNECT_TIMEOUT);
     let dialler = Dialer { client, to: to.clone(), preamble: resumes.then_some(SESSIONS) };
+
     if let LocalAddress::Udp(host) = local {
         if resumes {
             return Err(ApiError::new(Code::Usage, "--resume cannot be used with UDP")
@@ -115,9 +116,11 @@ async fn forward(
         let dialler = Dialer { preamble: Some(packets::PREAMBLE), ..dialler };
         packets::forward(socket, dialler, connect_timeout, args.shared || is_public(&at)).await
     }
+
     let listener = LocalListener::bind(local).await?;
     raise_open_files();
     announce(session.out, &listener.place, to);
+
     let is_shared = args.shared || is_public(&listener.place);
     let forwarding = Arc::new(Forwarder {
         dialler,

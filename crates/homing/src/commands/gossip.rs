@@ -33,6 +33,7 @@ fn stats_text(stats: &GossipStats) -> String {
     if !stats.enabled {
         return "gossip is disabled on this node (gossip.enabled = false)\n".to_owned();
     }
+
     let (records, rounds, counts) = (&stats.records, &stats.reconciliations, &stats.traffic);
     let received = traffic(counts.received_messages, "in", counts.received_bytes);
     let sent = traffic(counts.sent_messages, "out", counts.sent_bytes);

@@ -58,11 +58,13 @@ pub(crate) async fn run(session: &Session, args: &InfoArgs) -> Outcome {
             return Ok(OK);
         }
     }
+
     let own = view::fetch(session).await.own;
     let evidence = own.iter().map(|own| ("evidence", view::own_line(own)));
     // The rest is still worth showing if the status of the key cannot be read.
     let certificate = session.client()?.key_status().await.ok().and_then(|key| key.certificate);
     let key = certificate_fields(certificate.as_ref());
+
     let text = || fields(&[details(&info), key, evidence.collect()].concat()) + &health(&info);
     let all = WithAttestation {
         output: FullInfo { info: &info, certificate, code },
@@ -131,6 +133,7 @@ pub(super) fn details(info: &Info) -> Vec<(&'static str, String)> {
     } else {
         ("permanent", "keep a backup")
     };
+
     let mut pairs = vec![
         ("address", format!("{} ({life})", info.address)),
         ("name", name),

@@ -201,6 +201,7 @@ fn create(session: &Session, path: &Path, imported: Option<IdentityKey>) -> Outc
     }
     let is_import = imported.is_some();
     let new = imported.unwrap_or_else(identity_file::generate);
+
     let configured = super::config::layers(session).ok().and_then(|layers| layers.identity());
     let own = session.home.dir().join(configured.unwrap_or_else(|| "identity.json".into()));
     if path == own
@@ -211,6 +212,7 @@ fn create(session: &Session, path: &Path, imported: Option<IdentityKey>) -> Outc
         // The daemon would refuse to start with a different key.
         return Err(api_error(homing_node::StartError::IdentityLost { path: path.into(), owner }));
     }
+
     let (key, changed) = match identity_file::create(path, &new) {
         Ok(()) => (new, true),
         Err(error @ IdentityFileError::Exists { .. }) => match load(path)? {
@@ -225,6 +227,7 @@ fn create(session: &Session, path: &Path, imported: Option<IdentityKey>) -> Outc
         },
         Err(error) => return Err(api_error(error)),
     };
+
     let facts = KeyFacts::of(&key, path, Some(changed));
     let is_working = changed && key.certificate().is_some();
     let restart = restart_line(is_working && path == own && session.home.holder().is_some());

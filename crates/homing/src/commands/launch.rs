@@ -91,6 +91,7 @@ pub(super) async fn spawn(
     args.join.stage(session)?;
     let mut child =
         command(session, args)?.envs(variables.iter().cloned()).spawn().map_err(cannot_run)?;
+
     let mut lines = BufReader::new(child.stdout.take().expect("stdout is piped")).lines();
     let line = match wait_for_start(session, lines.next_line()).await {
         Ok(line) => line.ok().flatten().unwrap_or_default(),
@@ -105,6 +106,7 @@ pub(super) async fn spawn(
             return Err(timed_out);
         }
     };
+
     if let Ok(Ready { notes, .. }) = serde_json::from_str(&line) {
         notes.iter().for_each(|note| output::inform(note));
         return Ok(());

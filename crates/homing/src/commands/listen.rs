@@ -146,6 +146,7 @@ async fn serve(session: &Session, args: &ListenArgs, stdio: Arc<Semaphore>) -> O
         return Err(ApiError::new(Code::Usage, "--resume cannot be used with UDP")
             .hint("omit --resume; UDP programs handle packet loss themselves"));
     }
+
     let target = match (&args.exec, &args.to) {
         (Some(command), _) => Target::Exec(command.clone(), args.env.clone()),
         (None, Some(place)) => Target::To(place.clone()),
@@ -155,6 +156,7 @@ async fn serve(session: &Session, args: &ListenArgs, stdio: Arc<Semaphore>) -> O
         Target::Exec(..) => PROCESSES_PER_PEER_MAX,
         _ => STREAMS_PER_PEER_MAX,
     };
+
     let (done, mut served) = mpsc::channel(1);
     let server = Arc::new(Server {
         client: session.client()?.clone(),
@@ -167,6 +169,8 @@ async fn serve(session: &Session, args: &ListenArgs, stdio: Arc<Semaphore>) -> O
         done,
     });
     raise_open_files();
+
+    // A service that was never registered fails at once, even with --resume.
     let mut announced = false;
     loop {
         let error = tokio::select! {

@@ -35,6 +35,7 @@ fn text(report: &Netcheck) -> String {
     pairs.extend(check.global_v6.map(|v6| ("public IPv6", v6.to_string())));
     pairs.push(("addresses", listed(&check.direct)));
     pairs.extend(report.lanes_open.map(|open| ("TCP lanes", format!("{open} open"))));
+
     let relays = Table::of(&check.relays)
         .column("RELAY", |link| &link.label)
         .column("STATE", |link| match (&link.error, link.connected) {
@@ -45,6 +46,7 @@ fn text(report: &Netcheck) -> String {
         })
         .list("RTT", |link| link.latency_ms.map(words::millis));
     let mut text = fields_in(NETCHECK_WIDTH, &pairs) + &relays.render_or("");
+
     // UDP is measured against the relays.
     let is_cut_off = !check.relays.is_empty() && check.relays.iter().all(|link| !link.connected);
     if is_cut_off && check.network.udp_v4.or(check.network.udp_v6) == Some(true) {
@@ -57,6 +59,7 @@ fn text(report: &Netcheck) -> String {
              otherwise use another network, or set HTTPS_PROXY if this one needs a proxy\n",
         );
     }
+
     text.extend(report.faults.iter().map(|fault| health_item("fault", fault)));
     text.extend(check.peer.as_ref().map(path_text));
     text

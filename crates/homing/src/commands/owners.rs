@@ -69,6 +69,7 @@ impl OwnerFlags {
                 ApiError::new(Code::NotFound, format!("process {pid} is not running"))
                     .hint("give --stop-with the ID of a running process, such as $$ in a shell")
             })?;
+
         let lock = || {
             home.ensure().map_err(api_error)?;
             if self.temporary {
@@ -81,6 +82,7 @@ impl OwnerFlags {
             Err(error) if error.kind() == ErrorKind::NotFound => lock()?,
             list => list,
         };
+
         let add = |mut list: OwnerList| {
             let mut owners = running_owners(home.dir())?;
             let is_new = !owners.contains(&owner);

@@ -156,10 +156,12 @@ impl Run<'_> {
             let (from, time) = (from.unwrap_or_default(), words::millis(pong.rtt_ms));
             output::show(&format!("seq={seq}{from} {time} {}\n", via(&pong.path)));
         }
+
         if pong.path.kind == PathKind::Direct && self.direct_after.is_none() {
             self.direct_after = Some(self.started.elapsed());
         }
         self.path = Some(pong.path.clone());
+
         self.record(Attempt {
             seq,
             rtt_ms: Some(pong.rtt_ms),

@@ -46,6 +46,7 @@ async fn resources(session: &Session, daemon: &Info) -> Result<Predecessor, ApiE
         let is_off = daemon.health.iter().any(|item| item.code == condition);
         value(key).filter(|_| !is_off)?.parse::<SocketAddr>().ok()
     };
+
     let relay = daemon.serving_relay.as_ref();
     let tcp = [
         relay.map(|relay| relay.listen),
@@ -55,6 +56,8 @@ async fn resources(session: &Session, daemon: &Info) -> Result<Predecessor, ApiE
         listener("console.listen", "console_off"),
         listener("metrics.listen", "metrics_off"),
     ];
+
+    // The relay's address discovery listens on two consecutive ports.
     let discovery = relay.and_then(|relay| relay.quic_listen).map(|addr| addr.port());
     let udp = [
         daemon.udp_port,
@@ -62,6 +65,7 @@ async fn resources(session: &Session, daemon: &Info) -> Result<Predecessor, ApiE
         discovery,
         discovery.and_then(|port| port.checked_add(1)),
     ];
+
     Ok(Predecessor {
         tcp_ports: tcp.iter().flatten().map(SocketAddr::port).collect(),
         udp_ports: udp.into_iter().flatten().collect(),

@@ -66,6 +66,7 @@ pub(super) fn lasting(fallback: Fallback) -> Result<PathBuf, ApiError> {
     if !is_transient(&path) {
         return Ok(path);
     }
+
     let copy = match fallback {
         Fallback::CopyForUser => env::home_dir().map(|home| home.join(USER_COPY)),
         Fallback::CopyForSystem => Some(SYSTEM_COPY.into()),
@@ -76,6 +77,7 @@ pub(super) fn lasting(fallback: Fallback) -> Result<PathBuf, ApiError> {
         output::inform(&format!("warning: {risk}; install Homing, and repeat this command"));
         return Ok(path);
     };
+
     copy_program(&path, &copy).map_err(|error| {
         write_error(&copy, &error).hint(format!("install Homing first, because {risk}"))
     })?;

@@ -78,6 +78,7 @@ pub(crate) async fn run(session: &Session, args: PublishArgs) -> Outcome {
         Some(path) => Some(SharedPath::of(session, path, args.exclude).await?),
         None => None,
     };
+
     let request = PublishContent {
         name: args.name,
         path: file.as_ref().map(|it| it.path.clone()),
@@ -91,11 +92,13 @@ pub(crate) async fn run(session: &Session, args: PublishArgs) -> Outcome {
         no_wait: args.no_wait,
         force: args.yes,
     };
+
     if let Some(file) = &args.delegation {
         let value = stored_value(session, &request).await?;
         let times = (args.lifetime.filter(|it| !it.is_zero()), args.ttl);
         return super::delegation::publish(session, file, &request.name, &value, times).await;
     }
+
     let mut progress = Progress::new();
     let (mut files, mut warnings) = (None, Vec::new());
     let show = |now: PublishProgress| {
@@ -107,8 +110,10 @@ pub(crate) async fn run(session: &Session, args: PublishArgs) -> Outcome {
         show_progress(&mut progress, now);
     };
     let published = session.client()?.publish_content(&request, show).await;
+    // Dropping the progress clears its line, before the result or the error is printed.
     drop(progress);
     let reference = published?;
+
     let names = || vec![reference.ipns.clone().unwrap_or_default()];
     let text = || super::reference::describe(&reference, files);
     session.finish(&Publication { reference: &reference, files, warnings }, names, text)

@@ -159,6 +159,7 @@ async fn new(session: &Session, args: NewArgs) -> Outcome {
     content.name = args.name;
     content.tags = args.tags;
     content.services = args.services;
+
     if let Some(file) = &args.card {
         let card = Card::parse(&read_text(file)?).map_err(|e| {
             let message = format!("{} is not a valid agent card", file.display());
@@ -175,6 +176,7 @@ async fn new(session: &Session, args: NewArgs) -> Outcome {
         }
         content.card = Some(CardRef { url, sha256: card.sha256() });
     }
+
     let record = content.sign(&key).map_err(|e| unsigned(&e))?;
     deliver(session, &record, args.sign.to.as_deref())
 }

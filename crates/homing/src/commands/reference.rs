@@ -205,6 +205,7 @@ pub(super) fn describe(reference: &Reference, files: Option<u64>) -> String {
         None => format!("{} (no copy yet)", k.peer.label()),
     };
     let keepers: Vec<_> = reference.keepers.iter().map(keeper).collect();
+
     let away = "nobody; use --keepers PEER to keep it available while you are offline";
     let mut rows = vec![
         ("reference", reference.reference.clone()),
@@ -224,6 +225,7 @@ pub(super) fn describe(reference: &Reference, files: Option<u64>) -> String {
     if let Some(files) = files {
         rows.insert(2, ("content", words::count(files, "file")));
     }
+
     fields(&rows)
 }
 

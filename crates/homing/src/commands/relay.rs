@@ -135,6 +135,7 @@ fn print(out: Output, info: &Info, config: &ConfigView) -> Result<(), ApiError> 
             .hint(format!("{HOMING} doctor"))
     })?;
     let ready = ready(info, served, config);
+
     if out.format.is_json() {
         out.line(&ready);
         return Ok(());
@@ -143,7 +144,9 @@ fn print(out: Output, info: &Info, config: &ConfigView) -> Result<(), ApiError> 
         output::print(&format!("{}\n", ready.relay));
         return Ok(());
     }
+
     output::show(&format!("✓ relay running (pid {})\n{}", ready.pid, block(&ready)));
+
     let is_set = |key: &str| {
         let setting = config.values.iter().find(|setting| setting.key == key);
         setting.is_some_and(|s| s.value == true || s.value.as_str().is_some_and(|v| !v.is_empty()))
@@ -155,6 +158,7 @@ fn print(out: Output, info: &Info, config: &ConfigView) -> Result<(), ApiError> 
     if is_guessed && Addresses::new([ready.relay.authority()]).is_some_and(|it| it.are_private()) {
         output::inform("warning: other networks cannot reach this URL; for them, add --hostname");
     }
+
     output::inform(
         "\nif it replaces a fleet's relay, on the machine with the fleet key: homing fleet relay \
          add URL",

@@ -45,6 +45,7 @@ fn text(found: &Resolution) -> String {
     let by = found.answered_by.as_ref().map(|p| format!(" ({})", p.label())).or(replicas);
     let (by, age) = (by.unwrap_or_default(), words::age(found.issued));
     let spent = found.spent.iter().map(|l| format!("{} {}", l.layer, words::millis(l.elapsed_ms)));
+
     let mut pairs = identity(&found.peer);
     if found.layer == "fleet" {
         pairs.push((
@@ -53,6 +54,7 @@ fn text(found: &Resolution) -> String {
         ));
         return fields(&pairs);
     }
+
     pairs.extend([
         ("signed by", format!("{}  ✓ signature  ✓ valid {valid}", found.public_key)),
         ("sequence", found.sequence.to_string()),

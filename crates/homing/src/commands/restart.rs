@@ -70,8 +70,12 @@ pub(super) async fn perform(
         running => running?,
     };
     let _kept_home = args.owner.inherit(&session.home, running.as_ref())?;
+
     let Some(info) = running else {
         args.prepare(session)?;
+
+        // A daemon that holds the home but cannot be asked, such as one of an incompatible version,
+        // is replaced all the same.
         if session.home.holder().is_some() {
             ExposeFlags::parse(&args)?.checked()?.stage(session)?;
             let plan = Plan { grace, variables: Vec::new(), previous: None };
@@ -81,6 +85,7 @@ pub(super) async fn perform(
         }
         return start::report_start(session, &args, plan).await;
     };
+
     session.check_identity().await?;
     let last = LastStart::of_daemon(session, &info).await?;
     let grace = grace.within_timeout(session).await?;
@@ -203,6 +208,7 @@ pub(super) async fn inherit(
     let unsaved = lacks_flag(info, "--save");
     let given = args.settings();
     let mut variables = Vec::new();
+
     for setting in last_start::running_config(session).await?.values {
         let Some(key) = Key::find(&setting.key) else { continue };
         let is_identity = key.name == "identity";
@@ -225,6 +231,7 @@ pub(super) async fn inherit(
             .hint(format!("set {} again, then: {HOMING} restart", key.variable())));
         }
     }
+
     if unsaved && std::path::Path::new(&info.identity_file) != session.home.identity() {
         args.set.push(("identity", info.identity_file.clone()));
     }
@@ -235,6 +242,8 @@ pub(super) async fn inherit(
 async fn in_place(session: &Session, args: &StartArgs, old: &OldDaemon) -> Result<(), ApiError> {
     prepare_in_place(session, args, old).await.map_err(|error| old.keep(session, error))?;
     args.warn_of_plain_takeover();
+
+    // A failure that an earlier restart has left must not be taken for this one's.
     last_start::take_failure(&session.home);
     let path = request_file(session);
     std::fs::write(&path, "").map_err(|source| api_error(HomeError::Directory { path, source }))?;
@@ -246,6 +255,8 @@ async fn in_place(session: &Session, args: &StartArgs, old: &OldDaemon) -> Resul
         // The request stays, or a daemon that stops after all would stop for good.
         Err(error) => return Err(error.and_why("it will start again if it stops")),
     }
+
+    // The process ID stays the same, so only the instance shows that the daemon has restarted.
     let is_back = async {
         while !client.info().await.is_ok_and(|info| info.instance != old.info.instance) {
             if !matches!(Process::find(old.info.pid), Ok(Some(_))) {
@@ -256,6 +267,7 @@ async fn in_place(session: &Session, args: &StartArgs, old: &OldDaemon) -> Resul
         true
     };
     let is_back = launch::wait_for_start(session, is_back).await?;
+
     let error = match (last_start::take_failure(&session.home), is_back) {
         (None, true) => return Ok(()),
         (Some(error), true) => error.and_why(ROLLED_BACK),
@@ -289,8 +301,10 @@ async fn prepare_in_place(
             "change the flags there, or: {HOMING} config set KEY VALUE, then: {HOMING} restart"
         )));
     }
+
     args.save_ahead(session)?;
     ExposeFlags::parse(args)?.checked()?.stage(session)?;
+
     let home = session.home.clone();
     let next = NextStart {
         layers: old.last.layers_in_place(&home)?,

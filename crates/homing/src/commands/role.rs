@@ -79,6 +79,7 @@ pub(crate) fn implied_home(session: &Session, command: &Command) -> Result<Optio
     if is_named || !works_offline(command) {
         return Ok(None);
     }
+
     let homes = ROLES.map(|role| (role, home_of(session, role)));
     let present: Vec<_> = homes.iter().filter(|(_, home)| is_used(home)).collect();
     let flag = |home: &Home| format!("--home {}", shell_path(home.dir()));
@@ -100,6 +101,7 @@ pub(crate) fn implied_home(session: &Session, command: &Command) -> Result<Optio
         }
         _ => {}
     }
+
     // A role's setting may be meant for one that runs beside the agent, or has yet to start.
     if let Command::Config(ConfigCommand::Set { key, .. } | ConfigCommand::Get { key }) = command
         && let Some((role, home)) =

@@ -68,6 +68,7 @@ pub(crate) async fn send(session: &Session, args: &SendArgs) -> Outcome {
         Some(path) => Some(SharedPath::for_message(session, path).await?),
         None => None,
     };
+
     if args
         .text
         .as_ref()
@@ -75,6 +76,7 @@ pub(crate) async fn send(session: &Session, args: &SendArgs) -> Outcome {
     {
         output::inform("note: this sends the file's name as text; to send the file, use --file");
     }
+
     let request = SendRequest {
         peer: args.peer.clone(),
         text: args.text.as_deref().map(body).transpose()?,
@@ -82,12 +84,14 @@ pub(crate) async fn send(session: &Session, args: &SendArgs) -> Outcome {
         file: file.as_ref().map(|it| it.path.clone()),
         lifetime_ms: args.expires.map(|d| u64::try_from(d.as_millis()).unwrap_or(u64::MAX)),
     };
+
     let client = session.client()?;
     let sent = client.send_message(&request).await?;
     let message = match args.wait {
         true => wait_for_delivery(session, client, sent.id).await?,
         false => client.outbox_message(sent.id).await?,
     };
+
     let name = || vec![message.id.to_string()];
     session.out.result(&message, name, || {
         format!("{} {} {}\n", message.id, state(&message), message.to.label())
@@ -120,6 +124,7 @@ async fn wait_for_delivery(
     let mut progress = Progress::new();
     let mut message = client.outbox_message(id).await?;
     let mut explained = false;
+
     while !message.state.is_final() {
         if message.why.as_deref() == Some("scope_denied")
             && !std::mem::replace(&mut explained, true)
@@ -129,6 +134,7 @@ async fn wait_for_delivery(
         if message.fetched_bytes > 0 {
             progress.show(message.fetched_bytes, message.size_bytes);
         }
+
         let poll = async {
             tokio::time::sleep(POLL_INTERVAL).await;
             client.outbox_message(id).await
@@ -162,6 +168,7 @@ async fn check_evidence(session: &Session, message: &OutboxMessage) -> Result<()
 fn explanation(message: &OutboxMessage) -> String {
     let reason = message.why.as_deref().unwrap_or(message.state.as_str());
     let peer = message.to.node_id.fmt_short();
+
     let text = match reason {
         "waiting" => "the peer is offline or no longer trusted",
         "offline" => "the peer is not connected; the message is sent once it is",
@@ -198,6 +205,7 @@ fn explanation(message: &OutboxMessage) -> String {
         "expired" => "the peer did not confirm delivery in time",
         _ => return reason.to_owned(),
     };
+
     format!("{reason}: {text}")
 }
 

@@ -49,12 +49,14 @@ pub(crate) async fn run(session: &Session, args: &ServicesArgs) -> Outcome {
         }
         list => list?,
     };
+
     if list.services.is_empty() {
         super::info::warn_if_no_member(session).await;
     }
     list.services.retain(|row| args.service.as_ref().is_none_or(|it| *it == row.service));
     let is_empty = list.services.is_empty() && borrowed.is_empty();
     super::fleet::members::check_complete(session, list.complete, is_empty).await?;
+
     let text = match &args.service {
         Some(wanted) if is_empty => {
             return Err(ApiError::new(Code::NoSuchService, format!("no member lists {wanted}"))
@@ -64,6 +66,7 @@ pub(crate) async fn run(session: &Session, args: &ServicesArgs) -> Outcome {
         Some(_) => replicas(&list),
         None => overview(&list),
     };
+
     let all = Listing { fleets: &list, borrowed: &borrowed };
     let names = || if args.service.is_some() { all.hosts() } else { all.services() };
     session.finish(&all, names, || super::share::with_borrowed(text, &borrowed))

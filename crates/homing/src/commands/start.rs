@@ -293,11 +293,13 @@ pub(super) async fn report(
     let changed = plan.changed;
     let info = wait_until_online(session).await?;
     info::expect_key_in_force(&info)?;
+
     let head = match changed {
         true => format!("{} daemon running (pid {})\n", session.out.good("✓"), info.pid),
         false => format!("unchanged: daemon running (pid {})\n", info.pid),
     };
     let joined = fleet.as_ref().map_or_default(|fleet| join_flags::summary(session, fleet));
+
     // The daemon runs even if it does not give this list.
     let services = session.client()?.services().await;
     let services = services.map_or_default(|all| all.services);
@@ -306,6 +308,7 @@ pub(super) async fn report(
         None => Some(it.name.to_string()),
     });
     let offered = listed(offered);
+
     let mut details = info::details(&info);
     details.extend((!offered.is_empty()).then_some(("services", offered)));
     let text = format!("{head}{}{joined}", fields(&details));
@@ -318,11 +321,13 @@ pub(super) async fn report(
         names,
         || text,
     );
+
     config::warn_about_saved_flags(session)?;
     config::warn_about_host_names(session).await;
     for service in &services {
         expose::warn_of_missing_script(session, service);
     }
+
     // The health item for this appears only after some seconds.
     let is_unexplained =
         |info: &&Info| !info.online && info.health.iter().all(|it| it.code != "relay_unreachable");
@@ -337,6 +342,7 @@ pub(super) async fn report(
              shows one as connected: {HOMING} netcheck"
         ));
     }
+
     for item in state.info.iter().flat_map(|info| &info.health) {
         let notable = item.severity != Severity::Info || item.code == "key_group_readable";
         let is_due = changed

@@ -43,8 +43,10 @@ pub(crate) async fn run(session: &Session, args: &StatusArgs) -> Outcome {
         let fetch = async || overview(session, args).await;
         return watch(session, WATCH_INTERVAL, fetch, signature, |s| show(session, args, s)).await;
     }
+
     let status = overview(session, args).await?;
     show(session, args, &status);
+
     let is_overview = args.peer.is_none() && session.out.format.is_text();
     if !is_overview {
         return Ok(OK);
@@ -132,23 +134,25 @@ fn signature(overview: &Overview) -> String {
 
 fn table(overview: &Overview) -> String {
     let status = &overview.output;
-    let (relays, others): (Vec<_>, Vec<_>) = status.peers.iter().partition(|p| only_relay(p));
-    let (dht_only, known): (Vec<_>, Vec<_>) = others.into_iter().partition(|p| only_dht(p));
+    let (relays, others): (Vec<_>, Vec<_>) = status.peers.iter().partition(|peer| only_relay(peer));
+    let (dht_only, known): (Vec<_>, Vec<_>) = others.into_iter().partition(|peer| only_dht(peer));
+
     let mut text = Table::of(known)
         .column("NAME", name)
-        .column("ADDRESS", |p| p.peer.address.fmt_short())
-        .column("PATH", |p| words::path_or(&p.path, p.presence))
-        .list("RTT", |p| p.rtt_ms.map(words::millis))
+        .column("ADDRESS", |peer| peer.peer.address.fmt_short())
+        .column("PATH", |peer| words::path_or(&peer.path, peer.presence))
+        .list("RTT", |peer| peer.rtt_ms.map(words::millis))
         .column("LAST", last_seen)
-        .column("TRUST", |p| trust(overview, p))
+        .column("TRUST", |peer| trust(overview, peer))
         .list("RX/TX", traffic)
-        .list("VERSION", |p| p.software.as_deref().map(words::version))
+        .list("VERSION", |peer| peer.software.as_deref().map(words::version))
         .optional(&["RX/TX", "ADDRESS", "RTT", "LAST", "VERSION"])
-        .notes(|p| verdict(overview, p).map(|line| format!("attestation {line}")))
-        .notes(|p| p.lanes.as_ref().filter(|lanes| !lanes.is_unused()).map(words::lanes))
-        .notes(|p| problem(p).map(|why| format!("why: {why}")))
-        .notes(|p| p.hint.as_ref().map(|hint| format!("try: {hint}")))
+        .notes(|peer| verdict(overview, peer).map(|line| format!("attestation {line}")))
+        .notes(|peer| peer.lanes.as_ref().filter(|lanes| !lanes.is_unused()).map(words::lanes))
+        .notes(|peer| problem(peer).map(|why| format!("why: {why}")))
+        .notes(|peer| peer.hint.as_ref().map(|hint| format!("try: {hint}")))
         .render_or("no peers yet\n");
+
     // A relay links only to the newest instance of an identity, so `netcheck` cannot help this one.
     if !status.health.iter().any(|item| item.code == "identity_in_use") {
         text.extend(relays.into_iter().map(|node| relay_line(node, status.online)));
@@ -163,6 +167,7 @@ fn table(overview: &Overview) -> String {
         let nodes = words::count(dht_only.len(), "node");
         text.push_str(&format!("and {nodes} in the DHT: {HOMING} dht peers\n"));
     }
+
     if !status.online {
         let is_linked = status.peers.iter().any(|peer| peer.path.kind == PathKind::Direct);
         let extent = if is_linked { "reachable only directly" } else { "not reachable" };
@@ -171,6 +176,7 @@ fn table(overview: &Overview) -> String {
     if let Some(tun) = &status.tun {
         text.push_str(&interface(tun));
     }
+
     // One network needs no relay, so its absence is news only when a peer has a problem.
     let has_problem = status.peers.iter().any(|peer| problem(peer).is_some());
     for item in status.health.iter().filter(|item| has_problem || item.code != "no_relay") {

@@ -89,10 +89,13 @@ async fn plain(
             Err(error) => (ByteCounts::default(), Err(error)),
         };
         let error = match result {
+            // --retry does not resend, so a script must not take a clean end after a break for a
+            // complete transfer.
             Ok(()) if interrupted && !std::io::stdin().is_terminal() => return Err(possible_loss()),
             Ok(()) => return Ok(OK),
             Err(error) => error,
         };
+
         interrupted |= carried != ByteCounts::default();
         unserved = match error.code {
             Code::NoSuchService => unserved.or(Some(Instant::now())),
@@ -106,6 +109,7 @@ async fn plain(
         if !args.retry || permanent || late || !stdio.can_reconnect(interrupted) {
             return Err(error);
         }
+
         if last_message != error.message {
             output::inform(&format!("{error}; trying again"));
             last_message = error.message;

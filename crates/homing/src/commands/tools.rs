@@ -67,6 +67,7 @@ pub(crate) async fn events(session: &Session, args: &EventsArgs) -> Outcome {
     let mut events = session.client()?.events().await?;
     let deadline = session.timeout.map(|t| tokio::time::Instant::now() + t);
     let mut seen = 0;
+
     while args.count.is_none_or(|count| seen < count) {
         let next = match deadline {
             None => events.recv_event().await,
@@ -86,6 +87,7 @@ pub(crate) async fn events(session: &Session, args: &EventsArgs) -> Outcome {
             }
         }
     }
+
     if let Some(count) = args.count.filter(|count| seen < *count) {
         return Err(daemon_stopped().why(format!("only {seen} of {count} events had occurred")));
     }
@@ -112,30 +114,37 @@ pub(crate) async fn api(session: &Session, args: &ApiArgs) -> Outcome {
         return Err(ApiError::new(Code::Usage, format!("{path:?} is not an API path"))
             .hint("list the paths: homing schema operations"));
     }
+
     let body = args.data.as_deref().map(body).transpose()?.filter(|body| !body.is_empty());
     let body = body.map(|body| crate::json::parse_exact("--data", &body)).transpose()?;
     let mut body = body.map(|body| body.to_string().into_bytes());
+
     let route = path.split('?').next().unwrap_or(path);
     // The SDKs come here for a path that the daemon cannot reach, so those rules exist only once.
     let mut _shared = None;
-    if let Some(body) = body.as_mut().filter(|_| method == "POST") {
+    if method == "POST"
+        && let Some(body) = body.as_mut()
+    {
         if path == op::CONTENT_FETCH && super::fetch::stand_in(session, body).await? {
             return Ok(OK);
         }
         _shared = SharedPath::in_request(session, path, body).await?;
     }
+
     if OPERATIONS.iter().any(|o| o.method == method && o.path == route && o.kind == Kind::Events) {
         let body = (method == "POST").then(|| body.unwrap_or_default());
         let printing = print_events(session.client()?.stream_events(path, body).await?);
         let limited = tokio::time::timeout(session.timeout.unwrap_or(Duration::MAX), printing);
         return limited.await.map_err(|_| event_timeout())?;
     }
+
     let answer = session.client()?.raw(&method, path, body).await?;
     if answer.status >= 400 {
         return Err(serde_json::from_slice(&answer.body).unwrap_or_else(|_| {
             ApiError::new(Code::Internal, format!("the daemon returned HTTP {}", answer.status))
         }));
     }
+
     let text = String::from_utf8_lossy(&answer.body);
     match text.parse::<ExactJson>() {
         Ok(json) if session.out.format == output::Format::Jsonl => session.out.line(&json),
@@ -180,6 +189,7 @@ pub(crate) fn schema(session: &Session, args: &SchemaArgs) -> Outcome {
         }
         return Ok(OK);
     }
+
     let wanted = |part| args.part.is_none_or(|p| p == part);
     let mut all = json!({"schema": "homing.schema/v1", "version": env!("CARGO_PKG_VERSION")});
     if wanted(Part::Operations) {
@@ -195,6 +205,7 @@ pub(crate) fn schema(session: &Session, args: &SchemaArgs) -> Outcome {
             .map(|(alias, command)| json!({"alias": alias, "command": command}))
             .collect();
     }
+
     match (session.out.format, args.part) {
         (output::Format::Auto | output::Format::Table, Some(part)) => output::print(&table(part)),
         (output::Format::Name, Some(part)) => session.out.result(&all, || names(part), String::new),
@@ -217,20 +228,22 @@ fn command_facts(command: &clap::Command, identity: Option<&clap::Arg>) -> Value
     let own = command.get_arguments().find(|a| a.get_long() == Some("identity"));
     let inherited = identity.filter(|_| own.is_none());
     let arguments = command.get_arguments().filter(|a| !a.is_hide_set()).chain(inherited);
-    let argument = |a: &clap::Arg| {
-        let valued = a.get_action().takes_values().then_some(a);
+
+    let argument = |arg: &clap::Arg| {
+        let valued = arg.get_action().takes_values().then_some(arg);
         let choices = valued.into_iter().flat_map(clap::Arg::get_possible_values);
         let choices = choices.filter(|it| !it.is_hide_set()).map(|it| it.get_name().to_owned());
         let defaults = valued.into_iter().flat_map(clap::Arg::get_default_values);
         json!({
-            "name": a.get_long().map_or_else(|| a.get_id().to_string(), |l| format!("--{l}")),
-            "help": a.get_help().map(ToString::to_string),
-            "required": a.is_required_set(),
+            "name": arg.get_long().map_or_else(|| arg.get_id().to_string(), |l| format!("--{l}")),
+            "help": arg.get_help().map(ToString::to_string),
+            "required": arg.is_required_set(),
             "value_name": valued.and_then(|a| a.get_value_names()?.first()).map(ToString::to_string),
             "choices": choices.collect::<Vec<_>>(),
             "defaults": defaults.map(|it| it.to_string_lossy()).collect::<Vec<_>>(),
         })
     };
+
     json!({
         "name": command.get_name(),
         "aliases": command.get_all_aliases().collect::<Vec<_>>(),

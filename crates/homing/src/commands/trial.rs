@@ -95,11 +95,13 @@ fn output(trial: &ServiceTrial) -> String {
 pub(super) async fn restart(session: &Session, name: &Service) -> Outcome {
     let client = session.client()?;
     let done = client.restart_service(&RestartServiceRequest { name: name.clone() }).await?;
+
     let mut trial = None;
     let service = client.services().await?.services.into_iter().find(|it| it.name == *name);
     if service.as_ref().is_some_and(is_due) {
         trial = Some(client.try_service(&TrialRequest { name: name.clone(), reuse: true }).await?);
     }
+
     let error = match &trial {
         Some(trial) => fault(trial).cloned(),
         None => service.and_then(|service| service.error),
@@ -109,6 +111,7 @@ pub(super) async fn restart(session: &Session, name: &Service) -> Outcome {
         error.message = format!("{name} is down");
         return Err(error.why(why));
     }
+
     let result = json!({ "schema": done.schema, "changed": done.changed, "trial": trial });
     let what = if done.changed { "restarted" } else { "is not a command, so it was only checked" };
     let mark = session.out.mark(done.changed);

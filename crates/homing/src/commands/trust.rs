@@ -351,6 +351,7 @@ fn is_approved(entry: &TrustEntry, is_granted: bool, deadline: Instant) -> Resul
         }
         _ => (Code::Timeout, "is not trusted", format!("{HOMING} handshake {peer}")),
     };
+
     Err(ApiError::new(code, format!("{peer} {message}"))
         .why(format!("trust: {}", words::trust_state(state)))
         .hint(hint))

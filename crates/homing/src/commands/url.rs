@@ -55,6 +55,7 @@ pub(crate) async fn run(session: &Session, args: &UrlArgs) -> Outcome {
         return Err(ApiError::new(Code::Usage, message)
             .hint("pass the name or port of a web server that the peer has exposed"));
     }
+
     let gateway = gateway(session).await?;
     super::warn_if_unknown(session, &args.peer).await;
     let offer = services(session, &args.peer, &args.service).await;
@@ -72,6 +73,7 @@ pub(crate) async fn run(session: &Session, args: &UrlArgs) -> Outcome {
         ));
         output::inform(&format!("  {}", service_list::describe(&services)));
     }
+
     let urls = Urls {
         schema: "homing.url/v1",
         url: format!("{}{}/", gateway.url, target.path()),

@@ -201,12 +201,15 @@ async fn path(
             Ok(status) => (status, "the peer is unknown".to_owned()),
             Err(error) => (None, error.message),
         };
-        let is_reached =
-            |s: &PeerStatus| wanted.contains(&s.path.kind) && !has_ended(s.trust.state);
+
+        let is_reached = |status: &PeerStatus| {
+            wanted.contains(&status.path.kind) && !has_ended(status.trust.state)
+        };
         if status.as_ref().is_some_and(is_reached) {
             let member = status.filter(|_| is_tag(peer)).map(|status| status.peer);
             return Ok(member.inspect(|member| session.out.advise(&replica::note(peer, member))));
         }
+
         if Instant::now() >= deadline {
             let why = match &status {
                 None => unknown,
@@ -214,16 +217,18 @@ async fn path(
                 Some(status) => format!("its path is: {}", words::path(&status.path)),
             };
             // Waiting longer does not help if trust is missing.
-            let needs_trust = |s: &PeerStatus| {
-                has_ended(s.trust.state)
-                    || (s.trust.state != TrustState::Mutual && s.path.kind != PathKind::Offline)
+            let needs_trust = |status: &PeerStatus| {
+                has_ended(status.trust.state)
+                    || (status.trust.state != TrustState::Mutual
+                        && status.path.kind != PathKind::Offline)
             };
-            let hint = status.filter(needs_trust).and_then(|s| s.hint);
+            let hint = status.filter(needs_trust).and_then(|status| status.hint);
             let what = if wanted.len() == 1 { "directly connected" } else { "online" };
             return Err(ApiError::new(Code::Timeout, format!("{peer} is not {what} yet"))
                 .why(why)
                 .hint(hint.unwrap_or_else(|| format!("{HOMING} status {peer}"))));
         }
+
         tokio::time::sleep(POLL_INTERVAL).await;
     }
 }

@@ -68,6 +68,8 @@ async fn copy_both(
     let (mut from_peer, to_peer) = socket.split();
     let (from_local, mut to_local) = tokio::io::split(local);
     let broken = AtomicBool::new(false);
+
+    // Neither direction ends the copy unless it fails. Only the daemon knows how the stream ended.
     let sending = async {
         copy(from_local, to_peer, &mut carried.sent_bytes).await?;
         end_output(&ours)?;
@@ -77,6 +79,7 @@ async fn copy_both(
         }
         pending::<io::Result<bool>>().await
     };
+
     let mut receiving = pin!(async {
         match copy(&mut from_peer, &mut to_local, &mut carried.received_bytes).await {
             Ok(()) if broken.load(Ordering::Relaxed) => {}
@@ -90,6 +93,7 @@ async fn copy_both(
         }
         Ok(())
     });
+
     let mut received = false;
     let receive_error = async {
         receiving.as_mut().await?;
@@ -102,6 +106,7 @@ async fn copy_both(
         failed = receive_error => failed.map_err(local_error)?,
         failed = sending => failed.map_err(local_error)?,
     };
+
     // Deliver what the daemon has already written, unless it is for a process about to be killed.
     if !received && (clean || process.is_none()) {
         broken.store(!clean, Ordering::Relaxed);

@@ -76,14 +76,17 @@ impl Sessions {
                 .why(why)
                 .hint("the peer must add --resume to its connect or forward command")
         })?;
+
         let key = (incoming.peer.node_id, open.session);
         let known = self.0.lock().get(&key).cloned();
         if let Some(known) = known {
             return match known.send(Arrival { open, stream }).await {
                 Ok(()) => Ok(None),
+                // The session has ended since it was looked up.
                 Err(late) => refuse(late.0.stream, Reason::Unknown).await.map(|()| None),
             };
         }
+
         let session = match Session::host(Mono(0), &open, limits::DETACHED_MAX) {
             Ok(session) => session,
             Err(reason) => return refuse(stream, reason).await.map(|()| None),

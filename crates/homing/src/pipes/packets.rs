@@ -173,6 +173,7 @@ async fn pump(stream: RawStream, queue: &Queue, program: Program<'_>) {
     // The time of the last datagram, in milliseconds since the start.
     let passed = AtomicU64::new(0);
     let note = || passed.store(started.elapsed().as_millis() as u64, Ordering::Relaxed);
+
     let outward = async {
         loop {
             let packet = queue.next().await;
@@ -184,6 +185,7 @@ async fn pump(stream: RawStream, queue: &Queue, program: Program<'_>) {
         #[expect(unreachable_code, reason = "names the type of the error")]
         io::Result::Ok(())
     };
+
     let inward = async {
         let mut buffer = vec![0; DATAGRAM_BYTES_MAX];
         loop {
@@ -196,6 +198,7 @@ async fn pump(stream: RawStream, queue: &Queue, program: Program<'_>) {
         #[expect(unreachable_code, reason = "names the type of the error")]
         io::Result::Ok(())
     };
+
     let idle = async {
         loop {
             let until = Duration::from_millis(passed.load(Ordering::Relaxed)) + IDLE_MAX;
@@ -205,6 +208,7 @@ async fn pump(stream: RawStream, queue: &Queue, program: Program<'_>) {
             tokio::time::sleep_until(started + until).await;
         }
     };
+
     tokio::select! { _ = outward => {}, _ = inward => {}, () = idle => {} }
 }
 

@@ -315,6 +315,7 @@ impl<'a> Pipe<'a> {
         let readable = self.readable && room > 0;
         let half_closed = self.session.is_output_complete() && !self.session.is_complete();
         let exit = self.exit.as_mut().filter(|_| half_closed);
+
         tokio::select! {
             () = if_some(exit) => Event::ProcessExited,
             () = if_some(self.reconnect_by.map(tokio::time::sleep_until)) => Event::PeerExited,

@@ -84,6 +84,7 @@ pub(super) async fn run(session: &Session, args: &CallArgs) -> Outcome {
         context: args.context.clone(),
         task: args.task.clone(),
     };
+
     let is_follow_up = question.text.is_some() && question.task.is_some();
     let mut printer = Printer { session, transcript: Transcript::new(is_follow_up) };
     let mut call = Call::prepare(tunnel, question, &mut printer).await.map_err(|error| {
@@ -92,10 +93,12 @@ pub(super) async fn run(session: &Session, args: &CallArgs) -> Outcome {
         }
         error.hint(format!("choose an agent with --service, or there: {HOMING} a2a expose URL"))
     })?;
+
     let stream = args.stream && call.can_stream();
     if args.stream && !stream {
         output::inform("note: the agent does not support streaming; waiting for the full reply");
     }
+
     let ending = tokio::select! {
         ending = call.run(stream, &mut printer) => ending,
         () = sleep(session.timeout.unwrap_or(ANSWER_TIMEOUT)) => {
@@ -105,7 +108,9 @@ pub(super) async fn run(session: &Session, args: &CallArgs) -> Outcome {
         _ = tokio::signal::ctrl_c() => Err(ApiError::new(Code::Interrupted, "interrupted")),
     };
     printer.transcript.finish();
+    // The task may outlive this command, so an error names it.
     let ending = ending.map_err(|error| call.with_task(error))?;
+
     if !ending.is_streamed {
         print(session, &to.peer, &call, &ending.reply);
     }

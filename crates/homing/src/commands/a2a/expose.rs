@@ -65,6 +65,7 @@ pub(super) async fn run(session: &Session, args: &ExposeArgs) -> Outcome {
         return Err(ApiError::new(Code::Usage, "--card-path cannot be used with `a2a expose`")
             .hint("give the whole URL of the card instead"));
     }
+
     let paths = card_paths(&args.url);
     // A published card would tell everyone of an unlisted service.
     let is_unlisted = request.options.unlisted || stays_unlisted(session, &request).await?;
@@ -73,14 +74,17 @@ pub(super) async fn run(session: &Session, args: &ExposeArgs) -> Outcome {
     } else {
         fetch(&origin, &paths, &request).await.map(|(path, card)| (path, Some(card)))?
     };
+
     let is_usual = [WELL_KNOWN_PATH, WELL_KNOWN_PATH_OLD].contains(&path.as_str());
     request.options.card_path = (!is_usual).then(|| path.clone());
     if is_usual && request.replace {
         // The URL says where the card is, so an earlier path must not stay.
         request.drop.push("card-path".to_owned());
     }
+
     let exposed = args.options.expose_speaking(session, request, ServiceProtocol::A2a).await?;
     let Some((exposed, hold)) = exposed else { return Ok(OK) };
+
     let outcome =
         hold.during(publish(session, &origin, &exposed, card.as_ref(), is_unlisted)).await?;
     if args.options.foreground {
@@ -107,8 +111,11 @@ async fn publish(
 ) -> Result<(), ApiError> {
     let client = session.client()?;
     let name = &exposed.service.name;
+
+    // The host publishes one card for all its agents, so this agent is added to the present one, or
+    // taken out of it.
     let before = client.card().await.ok();
-    let old = before.as_ref().and_then(|it| Card::parse(it.text.as_bytes()).ok());
+    let old = before.as_ref().and_then(|own| Card::parse(own.text.as_bytes()).ok());
     let publication = match (card, &old) {
         (Some(card), old) => {
             let others = other_agents(client, name).await?;
@@ -117,10 +124,11 @@ async fn publish(
         (None, Some(old)) if is_unlisted => agents::without(old, name),
         (None, _) => None,
     };
+
     let mut published = None;
     if let Some(Publication { text, left_out }) = publication {
         // Another agent's card may be on the web, where it stays.
-        let url = before.filter(|it| it.text == text).map(|it| it.url);
+        let url = before.filter(|own| own.text == text).map(|own| own.url);
         let request = PublishCardRequest { text: Some(text), url };
         published = Some(client.publish_card(&request).await?.changed);
         for service in left_out {
@@ -131,6 +139,7 @@ async fn publish(
     } else if is_unlisted {
         published = withdraw_if_advertised(client, name, origin).await;
     }
+
     if let Some(card) = card {
         if !card.signatures().is_empty() {
             warn_about_local_urls(session, card, name.as_str()).await;
@@ -138,6 +147,7 @@ async fn publish(
         warn_about_unserved(client, card, name.as_str()).await;
         warn_about_other_ports(card, origin);
     }
+
     report(session, &own_name(session).await?, exposed, published, card).await;
     Ok(())
 }
@@ -179,20 +189,23 @@ async fn report(
         schema: "homing.a2a_exposed/v1",
         changed: exposed.changed || published == Some(true),
         card_changed: published,
-        card_sha256: card.map(|c| hex(&c.sha256())),
+        card_sha256: card.map(|card| hex(&card.sha256())),
         service: exposed.service.clone(),
         header_file: headers.header_file.clone(),
         plan: exposed.plan.clone(),
     };
+
     let service = &offered.service;
     let text = || {
-        let name = card.map_or_default(|c| format!(" ({})", c.name()));
+        let name = card.map_or_default(|card| format!(" ({})", card.name()));
+        // The name comes from the agent's card, and must not be able to control the terminal.
         let name: String = name.chars().filter(|c| !c.is_control()).collect();
         let verb = if offered.changed { ":" } else { " already points to" };
         let mark = session.out.mark(offered.changed);
         format!("{mark} {}{verb} {}{name}\n{}", service.name, service.target, headers.text())
     };
     session.out.result(&offered, || vec![service.name.to_string()], text);
+
     let flag = match service.name.as_str() {
         super::SERVICE => String::new(),
         name => format!(" --service {name}"),
@@ -244,6 +257,7 @@ async fn fetch<'p>(
             local_fetcher().get(url).await.map(|got| got.bytes.to_vec()).map_err(|e| e.to_string())
         }
     };
+
     let at = |path: &str| format!("{}{path}", &origin[..Position::BeforePath]);
     let mut first_fault = None;
     for path in paths {
@@ -260,6 +274,7 @@ async fn fetch<'p>(
             Err(why) => first_fault = first_fault.or(Some(why)),
         }
     }
+
     let url = shown::url(&at(&paths[0]), Reader::Owner);
     Err(ApiError::new(Code::NotFound, format!("no valid agent card at {url}"))
         .why(first_fault.unwrap_or_default())

@@ -56,10 +56,13 @@ impl BundleArgs {
                 .why(homing_types::attestation::printable(&why))
                 .hint("ask for a new bundle")
         };
+
         let bundle: Bundle = serde_json::from_str(json).map_err(|e| rejected(e.to_string()))?;
         let cached = Cache::in_home(session.home.dir()).load().unwrap_or_default();
         let now = self.at.unwrap_or_else(Stamp::now).0;
         let required = self.require.requirement()?;
+
+        // A failure is examined further only to choose the hint.
         let verified = bundle.verify(now, required.as_ref(), cached.clone()).map_err(|why| {
             if bundle.is_out_of_date(now) {
                 rejected(why).hint("ask for a new bundle, or check an expired one with --at TIME")
@@ -69,16 +72,20 @@ impl BundleArgs {
                 rejected(why)
             }
         })?;
+
+        // A genuine bundle may still be another agent's, or lack a witness that the user needs.
         expected.check_owner(verified.node_id).map_err(rejected)?;
         let cosigned = |key: &NoteKey| verified.witnesses.iter().any(|w| w.key == key.to_string());
         if let Some(key) = witnesses.iter().find(|key| !cosigned(key)) {
             return Err(rejected(format!("it has no cosignature by {}", key.name)));
         }
+
         let finding = Finding::new(&verified.claims, required.as_slice());
         if expected.strict && !finding.caveats.is_empty() {
             return Err(rejected(finding.caveats.join("; "))
                 .hint("state what you accept with --require and its options, or omit --strict"));
         }
+
         session.finish(
             &WithWarnings { verified: &verified, warnings: &finding.caveats },
             || vec![verified.node_id.to_string()],

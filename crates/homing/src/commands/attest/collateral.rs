@@ -78,6 +78,7 @@ struct Row<'a> {
 pub(super) async fn run(session: &Session, args: CollateralArgs) -> Outcome {
     let cache = cache(session);
     let load = || cache.load().map_err(cache_error);
+
     match args.command.unwrap_or(CollateralCommand::List) {
         CollateralCommand::List => show(session, &load()?, "cached"),
         CollateralCommand::Refresh { reports, force } => {
@@ -111,6 +112,7 @@ async fn refresh(session: &Session, reports: &[PathBuf], force: bool) -> Result<
         let (platform, evidence) = read_evidence(file, None)?;
         cache.remember(platform, &evidence).map_err(cache_error)?;
     }
+
     let out = session.out;
     let inform = |text: &str| out.advise(text);
     let refresh = Refresh { sources: &sources, roots: &Roots::vendors(), force, progress: &inform };
@@ -122,6 +124,7 @@ async fn refresh(session: &Session, reports: &[PathBuf], force: bool) -> Result<
                 .hint("use a longer --timeout")
         })?
         .map_err(cache_error)?;
+
     if !report.failures.is_empty() {
         let message = format!("{} could not be refreshed", count(report.failures.len(), "item"));
         return Err(ApiError::new(Code::NoRoute, message).why(report.failures.join("; ")).hint(
@@ -130,6 +133,7 @@ async fn refresh(session: &Session, reports: &[PathBuf], force: bool) -> Result<
             ),
         ));
     }
+
     inform(&match (report.fetched, report.current) {
         (0, 0) => "nothing to download: no known evidence needs collateral".into(),
         (fetched, current) => format!("{fetched} downloaded, {current} already up to date"),

@@ -229,12 +229,14 @@ impl Verification {
         let (warnings, measured) = (warnings(claims), measured(*platform, claims));
         let mark = mark(session, &warnings);
         let mut rows: Vec<_> = warnings.into_iter().map(|text| ("warning", text)).collect();
+
         let freshness = match self.nonce_checked {
             true => "the evidence contains the expected value",
             false => "not checked, so this may be a replay; use --nonce or --report-data",
         };
         rows.push(("freshness", freshness.to_owned()));
         rows.extend(claims.tcb_status.clone().map(|status| ("tcb_status", status)));
+
         let chosen = [
             ("report_data", Some(&claims.report_data)),
             ("nonce", claims.nonce.as_ref()),
@@ -247,12 +249,14 @@ impl Verification {
             );
         }
         rows.extend(claims.details.iter().map(|(name, value)| (name.as_str(), value.clone())));
+
         rows.push(("valid until", claims.valid_until.to_string()));
         rows.push((
             "size",
             format!("{evidence_bytes} bytes, plus {collateral_bytes} of collateral"),
         ));
         rows.push(("time", words::millis(self.elapsed_ms)));
+
         let root = if self.custom_root { " under a custom root" } else { "" };
         format!(
             "{mark} {platform} evidence {}{root}\n{}",

@@ -22,25 +22,29 @@ pub(crate) async fn report_verdict(session: &Session, peer: &PeerSummary) {
         match super::view::fetch(session)
             .await
             .verdict_on(peer.node_id)
-            .filter(|v| !v.required.is_empty())
+            .filter(|verdict| !verdict.required.is_empty())
         {
-            Some(v) if v.state == VerdictState::Unchecked => {
+            Some(verdict) if verdict.state == VerdictState::Unchecked => {
                 tokio::time::sleep(POLL_INTERVAL).await
             }
-            Some(v) if v.state == VerdictState::Rejected => {
+            Some(verdict) if verdict.state == VerdictState::Rejected => {
                 return output::inform(&format!(
                     "warning: {} has no access until it passes attestation\n  why: {}\n  \
                         try: run homing attest --dry-run there, and pass the values you expect to --measurement",
                     peer.label(),
-                    v.reason
+                    verdict.reason
                 ));
             }
-            Some(v) => {
-                return output::inform(&format!("attestation {}", super::view::verdict_line(v)));
+            Some(verdict) => {
+                return output::inform(&format!(
+                    "attestation {}",
+                    super::view::verdict_line(verdict)
+                ));
             }
             None => return,
         }
     }
+
     output::inform(&format!(
         "{} has no access until its evidence is verified: {HOMING} attest status",
         peer.label()

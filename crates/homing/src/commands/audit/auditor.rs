@@ -105,11 +105,13 @@ pub(super) async fn check(
         return Err(ApiError::new(Code::Usage, "--from-block can be used only with a history")
             .hint("omit --from-block"));
     }
+
     let authorities = match &args.tsa_ca {
         Some(file) => anchoring::read_authorities(file)
             .map_err(|e| ApiError::new(Code::Usage, with_causes(&e)))?,
         None => Vec::new(),
     };
+
     let (mut unused_chain, mut unused_authority) = (args.chain_option(), args.authority_option());
     let mut views = Vec::new();
     for (anchor, head) in bundle.anchors.iter().zip(&verified.anchored) {
@@ -123,16 +125,22 @@ pub(super) async fn check(
             }
         };
         let verified_anchor = confirm(anchor, head, verified, &authorities).map_err(wrong)?;
+
+        // The summary comes from the evidence. The body only repeats it, and must not mislead
+        // whoever reads the file.
         let summary = verified_anchor.summary();
         if summary.iter().any(|(name, value)| anchor.body.get(name).is_some_and(|it| it != value)) {
             return Err(broken("an anchor's block or time differs from its evidence".into()));
         }
+
         match verified_anchor {
             VerifiedAnchor::Chain { .. } => unused_chain = None,
             _ => unused_authority = None,
         }
         views.push(view(args, anchor, head, verified_anchor).await?);
     }
+
+    // An option that has checked nothing must not pass for a check that has succeeded.
     if let Some(option) = unused_chain.or(unused_authority) {
         let message = format!("this proof contains no anchor that {option} can check");
         return Err(ApiError::new(Code::NotFound, message)

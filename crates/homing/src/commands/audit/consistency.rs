@@ -32,6 +32,7 @@ pub(super) fn run(session: &Session, args: &ConsistencyArgs) -> Outcome {
         }
         _ => create(session, &args.old)?,
     };
+
     let head = Checkpoint::verify(&proof.checkpoint, &key).map_err(|e| broken(e.to_string()))?;
     let (old, size) = (proof.consistency.old, head.size);
     if let Some(earlier) = earlier {
@@ -43,6 +44,7 @@ pub(super) fn run(session: &Session, args: &ConsistencyArgs) -> Outcome {
             return Err(broken(format!("the log is not consistent with {}", args.old)));
         }
     }
+
     let view = AuditConsistency { schema: Schema::new(), old, size, proof: proof.to_string() };
     let text = || match args.check {
         Some(_) => format!("consistent: the log grew from {old} to {size} entries\n"),

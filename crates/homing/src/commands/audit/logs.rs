@@ -38,6 +38,7 @@ impl Selection {
                 Err(ApiError::new(Code::Timeout, "the daemon does not answer"))
             }),
         };
+
         let mut subjects = Vec::from_iter(query.subject.clone());
         let (logs, problems) = match (answer, agent) {
             (Ok(list), _) => {
@@ -46,6 +47,8 @@ impl Selection {
             }
             (Err(error), Some(_)) if error.code != Code::DaemonNotRunning => return Err(error),
             (Err(error), _) => {
+                // The files can be read without the daemon, but nothing has fetched the logs that
+                // this home lacks.
                 let mut other = None;
                 if let Some(agent) = agent {
                     let me = key::own(session).await?.node_id();
@@ -61,6 +64,7 @@ impl Selection {
                 (logs, problems)
             }
         };
+
         warn_incomplete(&problems);
         Ok(Self { logs, subjects, problems })
     }

@@ -122,6 +122,7 @@ impl HistoryView<'_> {
             .list("HELD BY", |place| place.held_by.iter().map(NodeId::fmt_short))
             .notes(gaps_of)
             .optional(&["LOG", "INSTANCE", "HELD BY"]);
+
         let compiler = if self.compiled_by == self.owner {
             "the agent itself".to_owned()
         } else {

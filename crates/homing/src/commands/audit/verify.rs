@@ -80,6 +80,7 @@ impl Expectations {
 pub(crate) async fn verify(session: &Session, args: &VerifyArgs) -> Outcome {
     refuse_raw_evidence(&args.bundle)?;
     let json = input::text(&args.bundle)?;
+
     if args.attestation.applies_to(&json) {
         args.anchors.refuse_for_attestation()?;
         if args.file.is_some() {
@@ -91,17 +92,20 @@ pub(crate) async fn verify(session: &Session, args: &VerifyArgs) -> Outcome {
         }
         return args.attestation.verify(session, &json, &args.witness, &args.expected);
     }
+
     let what = args.bundle.display();
     let invalid = |why: String| {
         ApiError::new(Code::AuditChainBroken, format!("{what} is not a valid proof"))
             .why(why)
             .hint("ask the log's owner for a new proof")
     };
+
     if places::is_bundle(&json) {
         args.anchors.refuse_for_history(&args.witness)?;
         let (history, logs) = versions::verify(&json).map_err(invalid)?;
         args.expected.check_owner(history.owner).map_err(invalid)?;
-        let proven = homing_audit::anchoring::versions(&logs).into_iter().map(|(_, _, it)| it);
+        let proven =
+            homing_audit::anchoring::versions(&logs).into_iter().map(|(_, _, update)| update);
         let file =
             args.file.as_deref().map(|file| versions::find_file(file, proven)).transpose()?;
         let chain = args.anchors.records(&logs).await?;
@@ -114,22 +118,27 @@ pub(crate) async fn verify(session: &Session, args: &VerifyArgs) -> Outcome {
             args.expected.strict,
         );
     }
+
     let (bundle, of_call) = read_bundle(&json).map_err(|error| invalid(error.to_string()))?;
     let verified = bundle.verify().map_err(|error| invalid(error.to_string()))?;
     args.expected.check_owner(verified.owner).map_err(invalid)?;
     let call = of_call.map(|proof| call_proof::verify(&proof, &verified.entry.fact));
     let call = call.transpose().map_err(|error| invalid(error.to_string()))?;
+
     if let Some(file) = &args.file {
-        let update = if let Fact::Reference(it) = &verified.entry.fact { Some(it) } else { None };
+        let update =
+            if let Fact::Reference(update) = &verified.entry.fact { Some(update) } else { None };
         versions::find_file(file, update.into_iter())?;
         session.out.advise(&format!("{} is the version in this proof", file.display()));
     }
+
     let anchors = auditor::check(&args.anchors, &bundle, &verified).await?;
     let witnessed = args.witness.iter().map(|key| cosignature(&bundle, key));
     let witnessed = witnessed.collect::<Result<Vec<_>, _>>()?;
     if args.expected.strict && anchors.len() + witnessed.len() + verified.cosignatures.len() == 0 {
         return Err(invalid("it is neither cosigned nor anchored, and --strict is given".into()));
     }
+
     let mut view = VerifiedView::new(&verified, anchors, witnessed);
     view.call = call;
     session.finish(&view, || vec![view.entry.subject.clone()], || view.text())

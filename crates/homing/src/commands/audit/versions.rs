@@ -34,13 +34,17 @@ const BLOCK_AGE_MAX: Duration = Duration::from_secs(3_600);
 pub(super) async fn add(session: &Session, json: &str) -> Result<String, ApiError> {
     let bundle: HistoryBundle = serde_json::from_str(json).map_err(|e| broken(e.to_string()))?;
     let key = key::own(session).await?;
+
     let mut dirs = homing_audit_log::earlier_logs(&session.home.audit());
     dirs.push(session.home.audit());
     dirs.extend(
         Copies::new(session.home.audit_copies(), Quota::default()).directories(bundle.owner),
     );
     let readers = dirs.iter().rev().filter_map(|dir| Reader::open(dir).ok());
-    let mut readers: BTreeMap<_, _> = readers.map(|it| (it.key().name.clone(), it)).collect();
+    let mut readers: BTreeMap<_, _> =
+        readers.map(|reader| (reader.key().name.clone(), reader)).collect();
+
+    // A log that cannot be read costs only its own versions, not the whole history.
     let mut versions = Vec::new();
     for log in bundle.verify_versions().map_err(|error| broken(error.to_string()))? {
         let listed = match readers.get_mut(&log.origin) {
@@ -56,11 +60,13 @@ pub(super) async fn add(session: &Session, json: &str) -> Result<String, ApiErro
             )),
         }
     }
+
     // Without versions, the bundle keeps the form that every release reads.
     let count: usize = versions.iter().map(|log| log.entries.len()).sum();
     if count == 0 {
         return Ok(json.to_owned());
     }
+
     let bundle = bundle.with_versions(versions, &key);
     let json = serde_json::to_string_pretty(&bundle).expect("our types serialise") + "\n";
     if count > HISTORY_VERSIONS_MAX || json.len() > HISTORY_BYTES_MAX {
@@ -242,6 +248,7 @@ impl ProvenView<'_> {
         }));
         rows.extend(self.file.map(|value| ("file", format!("is the version {value}"))));
         let mut text = self.history.text() + &fields(&rows);
+
         for reference in &self.references {
             let table = Table::of(&reference.versions)
                 .column("PUBLISHED", |version| to_the_second(version.time))
@@ -257,6 +264,7 @@ impl ProvenView<'_> {
                 table.render()
             );
         }
+
         let count: usize = self.references.iter().map(|it| it.versions.len()).sum();
         let versions = words::count(count, "version");
         text += &match (self.on_chain, self.warnings.is_empty()) {

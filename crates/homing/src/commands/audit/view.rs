@@ -257,6 +257,7 @@ impl VerifiedView {
             [] => "nowhere".into(),
             anchors => anchors.iter().map(AnchorView::text).collect::<Vec<_>>().join("; "),
         };
+
         let place = format!("entry {} of {}", entry.index, self.size);
         let mut lines = match &self.call {
             Some(call) => {
@@ -270,6 +271,7 @@ impl VerifiedView {
                 ("subject", entry.subject.clone()),
             ],
         };
+
         lines.extend([
             ("signed by", entry.author.to_string()),
             ("at", format!("{} by its own clock", entry.time)),

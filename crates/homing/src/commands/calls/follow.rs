@@ -30,6 +30,7 @@ pub(super) async fn run(session: &Session, query: &CallQuery) -> Outcome {
     first.limit = query.limit.map(|limit| limit.max(1));
     let earlier = session.client()?.calls(&first).await?;
     let shown = if query.limit == Some(0) { &[] } else { &earlier.calls[..] };
+
     let mut follower = Follower {
         session,
         query: query.clone(),
@@ -38,6 +39,7 @@ pub(super) async fn run(session: &Session, query: &CallQuery) -> Outcome {
         waiting_since: None,
     };
     follower.query.limit = None;
+
     if session.out.format.is_text() {
         output::print(&follower.layout.row(|column| column.heading.to_owned()));
     }
@@ -45,6 +47,7 @@ pub(super) async fn run(session: &Session, query: &CallQuery) -> Outcome {
         follower.print(call);
     }
     warn_of_dropped(session, &earlier);
+
     loop {
         let error = follower.follow().await.err().unwrap_or_else(daemon_stopped);
         // A daemon that is starting accepts connections before it answers.
@@ -52,6 +55,7 @@ pub(super) async fn run(session: &Session, query: &CallQuery) -> Outcome {
         if error.code != Code::DaemonNotRunning && !is_starting {
             return Err(error);
         }
+
         let since = *follower.waiting_since.get_or_insert_with(|| {
             output::inform("the daemon stopped; waiting for it to start");
             Instant::now()
@@ -82,11 +86,13 @@ impl Follower<'_> {
             output::inform("the daemon is running again");
             warn_of_dropped(self.session, &pages[0]);
         }
+
         for call in pages.iter().rev().flat_map(|page| &page.calls) {
             if call.id > self.last_id {
                 self.print(call);
             }
         }
+
         // `last_id` would not do: a daemon that writes no log uses its IDs again in the next run.
         let last_logged = pages[0].calls.last().map_or(0, |call| call.id);
         while let Some(event) = events.recv().await? {
@@ -161,6 +167,7 @@ impl Layout {
         };
         let (id, at) = (fixed("ID", 6, |call| call.id.to_string()), fixed("UTC", 8, time));
         let outcome = fixed("RESULT", "limited 429".len(), result);
+
         // The peer, service and call share what those columns and five gaps leave.
         let used = id.width + at.width + outcome.width + 10;
         let room = terminal.unwrap_or(usize::MAX).saturating_sub(used).clamp(35, 60);
@@ -179,6 +186,7 @@ impl Layout {
             shared("CALL", room - peers - services, action),
             outcome,
         ];
+
         let width = terminal.unwrap_or(usize::MAX);
         if width >= WIDE_COLUMNS_MIN {
             all.extend([fixed("BYTES", 7, bytes), fixed("TOOK", 7, took)]);

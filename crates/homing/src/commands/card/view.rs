@@ -42,10 +42,12 @@ pub(super) async fn show(session: &Session, args: &ShowArgs) -> Outcome {
     if args.raw {
         return print_raw(&found.bytes);
     }
+
     let card = Card::parse(&found.bytes).map_err(|e| invalid_card(&args.what, &e))?;
     let keys = Keys { identity: found.identity, ..Keys::default() };
     let keys = fetcher.keys_of(&card, found.url.as_deref(), keys).await;
     let verdict = signature::check(&card, &keys);
+
     let interfaces = card.interfaces();
     let view = CardView {
         schema: "homing.card_view/v1",
@@ -67,6 +69,8 @@ pub(super) async fn show(session: &Session, args: &ShowArgs) -> Outcome {
         card: card.fields(),
     };
     session.out.result(&view, || vec![view.sha256.clone()], || view_text(&card, &view));
+
+    // A card with an invalid signature is still shown, and only the exit code fails.
     Ok(match verdict {
         Verdict::Invalid { .. } => Code::SignatureInvalid.exit(),
         _ => OK,

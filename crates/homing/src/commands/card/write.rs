@@ -26,6 +26,7 @@ pub(super) async fn init(session: &Session, args: &InitArgs) -> Outcome {
         return Err(ApiError::new(Code::AlreadyExists, message)
             .hint("choose another file, or add --force to overwrite it"));
     }
+
     let own = own_names(session).await;
     let title = match &args.title {
         Some(title) => title.clone(),
@@ -36,12 +37,14 @@ pub(super) async fn init(session: &Session, args: &InitArgs) -> Outcome {
         Ok(own) => format!("http://a2a.{}/", own.host),
         Err(_) => PLACEHOLDER_URL.to_owned(),
     });
+
     let text = serde_json::to_string_pretty(&skeleton(&title, &url, args)).expect("JSON") + "\n";
     if let Some(first) = lint(text.as_bytes()).errors.first() {
         return Err(ApiError::new(Code::Usage, "these options would make an invalid card")
             .why(format!("{}: {}", location(first), first.message))
             .hint("correct --title, --description or --url"));
     }
+
     save(&args.file, text.as_bytes())?;
     let made = CardFile::of(&args.file, text.as_bytes());
     session.out.result(
@@ -55,6 +58,7 @@ pub(super) async fn init(session: &Session, args: &InitArgs) -> Outcome {
             )
         },
     );
+
     let card = Card::parse(text.as_bytes()).map_err(|e| invalid_card(&made.file, &e))?;
     if url == PLACEHOLDER_URL {
         inform(&format!("warning: {url} is a placeholder; pass --url, or: {HOMING} key init"));
@@ -170,6 +174,7 @@ pub(super) async fn publish(session: &Session, args: PublishArgs) -> Outcome {
         let done = session.client()?.publish_card(&PublishCardRequest::default()).await?;
         return report(session, &done, "✓ card withdrawn\n");
     };
+
     let bytes =
         if args.unsigned && args.url.is_some() { read_text(file)? } else { read_card(file)? };
     let found = lint(&bytes);
@@ -179,15 +184,19 @@ pub(super) async fn publish(session: &Session, args: PublishArgs) -> Outcome {
             .why(format!("{}: {}", location(first), first.message))
             .hint(format!("homing card lint {}", shell_path(file))));
     }
+
     let mut card =
         Card::parse(&bytes).map_err(|e| invalid_card(&file.display().to_string(), &e))?;
     if !args.unsigned {
         card = signature::sign(&card, &daemon_key(session).await?)
             .map_err(|e| invalid_card("the signed card", &e))?;
     }
+
     let text = String::from_utf8(card.bytes().to_vec()).expect("JSON is UTF-8");
     let request = PublishCardRequest { text: Some(text), url: args.url.clone() };
     let done = session.client()?.publish_card(&request).await?;
+
+    // The card is published, so the rest are only remarks.
     warn_about_local_urls(session, &card, "a2a").await;
     claims::warn_about_placeholders(&card);
     claims::warn_about_unserved(session.client()?, &card, "a2a").await;
@@ -204,6 +213,7 @@ pub(super) async fn publish(session: &Session, args: PublishArgs) -> Outcome {
             "note: the URL must serve the signed card; get it with:\n  {HOMING} api /v1/card | jq -j .text"
         ));
     }
+
     let signed = if args.unsigned { "unsigned" } else { "signed by this agent" };
     let url = args.url.as_deref().unwrap_or("available to trusted peers");
     let text = format!("✓ published, {signed}: {url}\n");

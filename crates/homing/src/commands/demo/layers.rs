@@ -107,11 +107,13 @@ async fn prove(sandbox: &Sandbox, to: &Printer, a: &Info) -> Result<usize, ApiEr
         Ok((versions.len() == STATES.len()).then_some(versions))
     })
     .await?;
+
     to.inform("\nIts history covers both hosts, and anyone can verify it offline:");
     to.inform("$ homing audit history model");
     for (entry, value) in &versions {
         to.inform(&format!("  entry {entry:<3} {value}"));
     }
+
     for (entry, value) in &versions {
         let command = format!("audit prove {entry} --to proof.json");
         sandbox.run("host-3", &command).await?;
@@ -129,6 +131,7 @@ async fn prove(sandbox: &Sandbox, to: &Printer, a: &Info) -> Result<usize, ApiEr
         }
         to.inform(&format!("$ homing {command} && homing verify proof.json"));
     }
+
     Ok(versions.len())
 }
 

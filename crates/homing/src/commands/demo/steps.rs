@@ -114,6 +114,7 @@ async fn establish_trust(sandbox: &Sandbox, to: &Printer, a: &Info) -> Result<()
     })
     .await?;
     to.inform("$ homing handshake agent-b");
+
     until("agent-b sees the request", async || {
         let pending = owner.pending().await?;
         Ok(pending.requests.iter().any(|r| r.peer.node_id == a.node_id).then_some(()))
@@ -122,6 +123,7 @@ async fn establish_trust(sandbox: &Sandbox, to: &Printer, a: &Info) -> Result<()
     let peer = a.node_id.to_string();
     owner.approve(&ApproveRequest::of(&peer)).await?;
     to.inform(&format!("$ homing approve {peer}"));
+
     until("trust is mutual on both sides", async || {
         let state = asker.trust_show("agent-b").await?.entry.trust.state;
         Ok((state == TrustState::Mutual).then_some(()))

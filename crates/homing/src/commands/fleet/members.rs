@@ -129,19 +129,23 @@ fn text(list: &FleetMembers) -> String {
     if list.members.is_empty() {
         return format!("no members found; to add one: {HOMING} fleet invite {}\n", list.fleet);
     }
+
     let table = Table::of(&list.members)
-        .list("NAME", |m| &m.membership.name)
-        .column("NODE ID", |m| m.node_id.fmt_short())
-        .column("TAGS", |m| m.membership.tags.join(","))
-        .list("STATE", |m| once(state(m)).chain(m.membership.ephemeral.then_some("ephemeral")))
+        .list("NAME", |member| &member.membership.name)
+        .column("NODE ID", |member| member.node_id.fmt_short())
+        .column("TAGS", |member| member.membership.tags.join(","))
+        .list("STATE", |member| {
+            once(state(member)).chain(member.membership.ephemeral.then_some("ephemeral"))
+        })
         .list("WHERE", whereabouts)
-        .column("JOINED", |m| words::ago(m.membership.since))
-        .list("RESTARTED", |m| m.moved.map(words::ago))
+        .column("JOINED", |member| words::ago(member.membership.since))
+        .list("RESTARTED", |member| member.moved.map(words::ago))
         .column("STAYS", stays)
-        .list("VERSION", |m| m.software.as_deref().map(words::version))
+        .list("VERSION", |member| member.software.as_deref().map(words::version))
         .optional(&["JOINED", "RESTARTED", "WHERE", "STAYS", "VERSION"]);
+
     let (ended, present): (Vec<_>, Vec<_>) =
-        list.members.iter().partition(|it| it.has_dropped_out());
+        list.members.iter().partition(|member| member.has_dropped_out());
     let members = words::count(present.len(), "member");
     let online = present.iter().filter(|member| member.online).count();
     let moves = list.members.iter().filter_map(|member| Some((member.moved?, member)));
@@ -150,7 +154,8 @@ fn text(list: &FleetMembers) -> String {
         format!("; last restart: {name}, {}", words::ago(at))
     });
     let last_move = last_move.unwrap_or_default();
-    let unconfirmed = match present.iter().filter(|m| m.confirmed == Some(false)).count() {
+    let unconfirmed = match present.iter().filter(|member| member.confirmed == Some(false)).count()
+    {
         0 => String::new(),
         count => format!(", {count} unconfirmed"),
     };
@@ -158,6 +163,7 @@ fn text(list: &FleetMembers) -> String {
         0 => String::new(),
         count => format!("; {count} expired"),
     };
+
     let (table, fleet) = (table.render(), &list.fleet);
     format!("{table}fleet {fleet}: {members}, {online} online{unconfirmed}{ended}{last_move}\n")
 }

@@ -32,20 +32,24 @@ pub(super) async fn list(context: &Context<'_>) -> Outcome {
         let id = context.admin.ledger(Some(wanted)).await?.id().to_string();
         list.fleets.retain(|fleet| fleet.id == id);
     }
+
     let mut durations = BTreeMap::new();
-    for fleet in list.fleets.iter().filter(|_| context.session.out.format.is_text()) {
-        durations.insert(&fleet.id, own_duration(context, fleet).await);
+    if context.session.out.format.is_text() {
+        for fleet in &list.fleets {
+            durations.insert(&fleet.id, own_duration(context, fleet).await);
+        }
     }
+
     let names = || list.fleets.iter().map(|fleet| fleet.name.to_string()).collect();
     context.session.finish(&list, names, || {
         Table::of(&list.fleets)
-            .column("FLEET", |f| &f.name)
-            .column("ID", |f| format!("{:.10}", f.id))
-            .column("STATE", |f| words::membership(&f.state))
-            .list("THIS AGENT", |f| f.membership.as_ref().map(join_flags::describe))
-            .list("STAYS", |f| durations.get(&f.id).cloned().flatten())
-            .column("MEMBERS", |f| f.members)
-            .list("KEY", |f| f.can_sign.then_some("here"))
+            .column("FLEET", |fleet| &fleet.name)
+            .column("ID", |fleet| format!("{:.10}", fleet.id))
+            .column("STATE", |fleet| words::membership(&fleet.state))
+            .list("THIS AGENT", |fleet| fleet.membership.as_ref().map(join_flags::describe))
+            .list("STAYS", |fleet| durations.get(&fleet.id).cloned().flatten())
+            .column("MEMBERS", |fleet| fleet.members)
+            .list("KEY", |fleet| fleet.can_sign.then_some("here"))
             .optional(&["ID", "STAYS", "KEY"])
             .render_or(&format!("no fleets yet; to create one: {HOMING} fleet create NAME\n"))
     })
@@ -83,6 +87,7 @@ fn text(details: &FleetDetails, ledger: &Ledger, members: &[FleetMember]) -> Str
         let folded = if usage.folded == 0 { "" } else { &folded };
         ("ledger", format!("{}% full: {size}, {notices}{folded}", usage.percent))
     }));
+
     let mut invitations = Vec::new();
     for status in &details.invitations {
         // In the table, it would look like a forgotten token that should be revoked.
@@ -91,6 +96,7 @@ fn text(details: &FleetDetails, ledger: &Ledger, members: &[FleetMember]) -> Str
             None => invitations.push(status.clone()),
         }
     }
+
     pairs.extend(details.relays.iter().map(|relay| ("relay", relay.authority().to_owned())));
     pairs.extend(details.delegates.iter().map(|it| ("delegate", delegate(it, ledger))));
     pairs.extend(
@@ -98,6 +104,7 @@ fn text(details: &FleetDetails, ledger: &Ledger, members: &[FleetMember]) -> Str
             .iter()
             .map(|rule| ("issuer", format!("{} for invitation {:.10}", rule.issuer, rule.id))),
     );
+
     let mut removals: Vec<_> = details.removals.iter().collect();
     removals.sort_by_key(|removal| Reverse(removal.at));
     pairs.extend(removals.iter().take(REMOVALS_SHOWN).map(|removal| {
@@ -106,16 +113,19 @@ fn text(details: &FleetDetails, ledger: &Ledger, members: &[FleetMember]) -> Str
     if let more @ 1.. = removals.len().saturating_sub(REMOVALS_SHOWN) {
         pairs.push(("removed", format!("{} more, which --json lists", words::number(more))));
     }
+
     pairs.extend(details.earlier_invitations.iter().map(|(id, count)| {
         ("other invitation", format!("{id:.10}, {}", words::count(count, "member")))
     }));
+
     let table = Table::of(&invitations)
-        .column("INVITATION", |s| {
-            let label = s.invitation.label.as_ref().map_or_default(|label| format!(" ({label})"));
-            format!("{:.10}{label}", s.invitation.id)
+        .column("INVITATION", |status| {
+            let label =
+                status.invitation.label.as_ref().map_or_default(|label| format!(" ({label})"));
+            format!("{:.10}{label}", status.invitation.id)
         })
-        .column("TAGS", |s| s.invitation.tags.join(","))
-        .list("NAME", |s| &s.invitation.name)
+        .column("TAGS", |status| status.invitation.tags.join(","))
+        .list("NAME", |status| &status.invitation.name)
         .column("USES", uses)
         .column("STATE", state)
         .list("MEMBERS", member_count)

@@ -32,6 +32,8 @@ pub(crate) async fn obstacle(session: &Session, wanted: &Name) -> Result<Option<
             _ => false,
         });
         let Some(fleet) = behind else { return Ok(None) };
+
+        // More waiting does not help once the daemon has reported why the name is not used.
         if let Some(item) = health.iter().find(|item| item.code == "hostname_unused") {
             return Ok(Some(format!("{}: {}", item.title, item.text)));
         }

@@ -217,6 +217,7 @@ async fn test(context: &Context<'_>, request: &TestPolicy) -> Outcome {
         Some(client) => client.test_fleet_policy(request).await?,
         None => context.admin.test_fleet_policy(request, None).await?,
     };
+
     let is_denied_by_policy =
         !matches!(verdict.decided_by.as_deref(), Some("trust" | "not_usable" | "not_offered"));
     let TestPolicy { from, to, service, tool, method, path, .. } = request;
@@ -233,6 +234,9 @@ async fn test(context: &Context<'_>, request: &TestPolicy) -> Outcome {
     if verdict.allowed {
         return Ok(OK);
     }
+
+    // Editing the policy helps only if the policy has denied the call, and it needs the fleet's
+    // key.
     let mut can_sign = true;
     if let Some(client) = daemon {
         can_sign = client
@@ -244,6 +248,7 @@ async fn test(context: &Context<'_>, request: &TestPolicy) -> Outcome {
     } else {
         context.advise("note: grants beyond the policy were not checked, and would override this");
     }
+
     if is_denied_by_policy && can_sign {
         context.advise(&format!("  try: {HOMING} fleet policy edit {fleet}"));
     } else if is_denied_by_policy {

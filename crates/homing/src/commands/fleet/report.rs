@@ -57,6 +57,7 @@ impl<'a> Report<'a> {
         let Delivery { receipts, silences, is_held_back, .. } = &self.delivery;
         let FleetChange { fleet, published, confirmed_by, changed, .. } = self.change;
         let advise = |text: &str| self.context.advise(text);
+
         if *confirmed_by > 0 {
             if *changed {
                 advise(&format!("Received by {}.", recipients(receipts, *confirmed_by)));
@@ -66,6 +67,7 @@ impl<'a> Report<'a> {
             }
             return;
         }
+
         for silence in silences {
             advise(&format!("warning: {silence}"));
         }

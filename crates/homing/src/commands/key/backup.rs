@@ -123,6 +123,7 @@ pub(super) async fn run(session: &Session, args: &BackupArgs) -> Outcome {
             .hint("name the directory that has NAME/key.json"));
         }
     }
+
     let (places, here) = machine::read(session).await?;
     let Some(target) = &args.file else { return dismiss_reminder(session, &places, &here) };
     if files::is_stream(target) {
@@ -130,6 +131,7 @@ pub(super) async fn run(session: &Session, args: &BackupArgs) -> Outcome {
             .why("it is read back before it counts")
             .hint("name a file instead of -, such as keys.json"));
     }
+
     let is_encrypted = args.encrypt || args.unlock.is_given() || !args.recipient.is_empty();
     let name = match here.main_identity() {
         _ if is_encrypted => "keys.age",
@@ -141,6 +143,7 @@ pub(super) async fn run(session: &Session, args: &BackupArgs) -> Outcome {
     for place in &places {
         files::expect_outside(&session.with_home(place.home.clone()), &path)?;
     }
+
     let unlock = is_encrypted.then(|| args.unlock.read()).transpose()?;
     let writer = Writer { path: &path, unlock: unlock.as_ref(), recipients: &args.recipient };
     let (saved, changed) = if path.symlink_metadata().is_ok() {
@@ -149,6 +152,7 @@ pub(super) async fn run(session: &Session, args: &BackupArgs) -> Outcome {
         writer.write(&here, false)?;
         (here.clone(), true)
     };
+
     // Without a directory there is no daemon, and so no reminder.
     for place in places.iter().filter(|place| place.home.dir().is_dir()) {
         if let Err(error) = reminder::record(&place.home, &here.homes[&place.role]) {
@@ -157,9 +161,13 @@ pub(super) async fn run(session: &Session, args: &BackupArgs) -> Outcome {
             output::inform(&format!("warning: the reminder stays; cannot write {mark}: {error}"));
         }
     }
+
+    // This check comes after the write, so that a missing key does not keep the others from being
+    // saved.
     for place in &places {
         Elsewhere::read(&place.home)?.expect_covered(&saved, &path)?;
     }
+
     let report = Report::of(&saved, &path, changed, is_encrypted);
     let text = || {
         format!(
@@ -207,6 +215,7 @@ impl Writer<'_> {
                 .hint("choose another file")
         };
         let foreign = || refuse("it is not an earlier backup of this machine's keys");
+
         let bytes = self.path.is_file().then(|| root::read_backup(self.path).ok()).flatten();
         let mut bytes = bytes.ok_or_else(foreign)?;
         let was_encrypted = encryption::is_encrypted(&bytes);
@@ -221,11 +230,15 @@ impl Writer<'_> {
             let unlock = self.unlock.ok_or_else(|| refuse("it is encrypted").hint(hint))?;
             bytes = unlock.decrypt(&bytes)?;
         }
+
         let old = decode(&bytes).ok_or_else(foreign)?;
         let new = combine(here, &old).map_err(refuse)?;
         if new == old && was_encrypted == self.unlock.is_some() && self.recipients.is_empty() {
             return Ok((new, false));
         }
+
+        // A file is replaced only if this command would have written exactly its bytes, so that
+        // nothing else in it is lost.
         let real = self.path.canonicalize().ok();
         if places.iter().any(|place| place.identity.canonicalize().ok() == real) {
             return Err(refuse("it is the key file in use"));
@@ -233,6 +246,7 @@ impl Writer<'_> {
         if Self::text(&old, was_encrypted).as_bytes() != bytes.as_slice() {
             return Err(refuse("this command did not write it, or it has been edited"));
         }
+
         self.write(&new, true).map(|()| (new, true))
     }
 

@@ -87,6 +87,7 @@ impl Unlock {
         let armored = armored(bytes);
         let reader = ArmoredReader::new(armored.as_ref().map_or(bytes, |text| text.as_bytes()));
         let decryptor = Decryptor::new_buffered(reader).map_err(damaged)?;
+
         let keys: Vec<Box<dyn age::Identity + Send + Sync>> = match (self, decryptor.is_scrypt()) {
             (Self::Identity(text), false) => {
                 identities(text)?.into_identities().map_err(|_| no_identity())?
@@ -108,6 +109,7 @@ impl Unlock {
                 vec![Box::new(key)]
             }
         };
+
         let mut reader = decryptor.decrypt(keys.iter().map(|key| key.as_ref() as _)).map_err(
             |error| match error {
                 DecryptError::DecryptionFailed | DecryptError::NoMatchingKeys => {
@@ -118,6 +120,7 @@ impl Unlock {
                 other => damaged(other),
             },
         )?;
+
         // A buffer that grows would leave copies of the secret behind.
         let mut plain = Zeroizing::new(Vec::with_capacity(SECRET_BYTES_MAX));
         reader.read_to_end(&mut plain).map_err(damaged)?;

@@ -112,17 +112,21 @@ pub(super) async fn write(
     if let Some(owner) = super::home_owner(session).filter(|owner| is_own && *owner != id) {
         return Err(foreign(session.home.dir(), owner, id));
     }
+
+    // The new key must outrank every earlier one that is known here.
     let own = identity_file::load(&own_file).ok();
     let mut predecessor = history::predecessor(&session.home, id, old.iter().chain(&own))?;
     predecessor.epoch = predecessor.epoch.max(Generation(args.epoch.unwrap_or_default()));
     predecessor.stolen = args.stolen;
     history::warn_if_new(args.root.label.as_ref().filter(|_| args.stolen), &predecessor);
     let key = history::issue(&session.home, root, predecessor)?;
+
     let done = Issue {
         key: KeyFacts::of(&key, path, Some(true)),
         restart_needed: super::needs_restart(session, &key, path).await,
         exposed: if args.stolen { theft::exposures(session, &key) } else { Vec::new() },
     };
+
     let json = Zeroizing::new(identity::to_json(&key));
     if files::is_stream(path) {
         return files::pipe(&json, &text(session, &done)).map(|()| OK);

@@ -74,13 +74,16 @@ pub(super) async fn read(session: &Session) -> Result<(Vec<Place>, Backup), ApiE
             places.push(Place::beside(session, role).await?);
         }
     }
+
     let mut all = Backup::default();
     for place in &mut places {
         let mut files = place.lock().and_then(|_locks| place.read())?;
         Elsewhere::read(&place.home)?.add_to(&mut files)?;
+        // A damaged fleet key fails here, and not on the day when the backup is needed.
         for (path, bytes) in files.iter().filter(|(path, _)| path.ends_with("/key.json")) {
             identity_file::parse(&place.home.dir().join(path), bytes).map_err(api_error)?;
         }
+
         // With `--home ~/.homing-relay`, the keys must still return to the relay's home.
         if files.len() > 1 && place.home.dir().ends_with(".homing-relay") {
             "relay".clone_into(&mut place.role);
@@ -89,6 +92,8 @@ pub(super) async fn read(session: &Session) -> Result<(Vec<Place>, Backup), ApiE
             all.homes.insert(place.role.clone(), files);
         }
     }
+
+    // Without any key, loading the agent's gives the error that says what is missing.
     if all.homes.is_empty() {
         super::load(&places[0].identity)?;
     }

@@ -113,6 +113,7 @@ fn plan_fleet(here: &Files, saved: &Files) -> (Action, Files) {
     if here.is_empty() {
         return (Action::Restored, saved.clone());
     }
+
     let skipped = (Action::Skipped, Files::new());
     let ours = here.get(LEDGER).and_then(|bytes| ledger_of(bytes));
     let theirs = saved.get(LEDGER).and_then(|bytes| ledger_of(bytes));
@@ -123,6 +124,7 @@ fn plan_fleet(here: &Files, saved: &Files) -> (Action, Files) {
         },
         _ => ours.clone().or_else(|| theirs.clone()),
     };
+
     let accepts = |key: PublicKey| ledger.as_ref().is_none_or(|it| it.accepts_signer(key));
     let (own_key, saved_key) = (signer(here, ledger.as_ref()), signer(saved, ledger.as_ref()));
     let action = match (own_key.map(|it| it.0), saved_key.map(|it| it.0)) {
@@ -137,6 +139,7 @@ fn plan_fleet(here: &Files, saved: &Files) -> (Action, Files) {
         (Some(_), _) => Action::Replaced,
         (None, _) => Action::Restored,
     };
+
     let mut writes = if action == Action::Kept { Files::new() } else { other_files(here, saved) };
     if let (Action::Replaced | Action::Restored, Some((_, bytes))) = (action, saved_key) {
         writes.insert(KEY.to_owned(), Zeroizing::new(bytes.to_vec()));
@@ -148,6 +151,7 @@ fn plan_fleet(here: &Files, saved: &Files) -> (Action, Files) {
             writes.extend(saved.get(POLICY).map(|text| (POLICY.to_owned(), text.clone())));
         }
     }
+
     let is_completed = action == Action::Unchanged && !writes.is_empty();
     (if is_completed { Action::Completed } else { action }, writes)
 }

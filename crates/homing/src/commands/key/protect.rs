@@ -57,6 +57,7 @@ pub(super) async fn run(session: &Session, args: &ProtectArgs) -> Outcome {
         .file
         .as_ref()
         .map(|file| if file.is_dir() { file.join("root.age") } else { file.clone() });
+
     let (key, outdated) = match RootKey::of(&old) {
         Some(root) => {
             expect_replaceable(&path)?;
@@ -65,10 +66,12 @@ pub(super) async fn run(session: &Session, args: &ProtectArgs) -> Outcome {
             if !args.force {
                 expect_none(&outdated)?;
             }
+
             match &backup {
                 Some(backup) => back_up(session, args, backup, &old)?,
                 None => words::back_up(&root)?,
             }
+
             // Typing takes minutes, and only the root that was backed up may be replaced.
             if super::load(&path)?.signing_key() != root.public() {
                 return Err(ApiError::new(
@@ -82,6 +85,7 @@ pub(super) async fn run(session: &Session, args: &ProtectArgs) -> Outcome {
             (key, outdated)
         }
         None => {
+            // The root has already left the key file, so only its backup is tested.
             match &backup {
                 Some(backup) => expect_earlier(args, backup, &old)?,
                 None => words::test(old.node_id())?,
@@ -89,6 +93,7 @@ pub(super) async fn run(session: &Session, args: &ProtectArgs) -> Outcome {
             (old.clone(), Vec::new())
         }
     };
+
     let changed = old.certificate().is_none();
     let done = Protection {
         key: KeyFacts::of(&key, &path, Some(changed)),

@@ -86,6 +86,7 @@ pub(super) async fn run(session: &Session, args: &RestoreArgs) -> Outcome {
         Source::Keys(backup) => backup,
         Source::Root(root) => return from_root(session, &root).await,
     };
+
     let mut places = Vec::new();
     for role in backup.homes.keys() {
         let is_own = role == AGENT || (session.names_home() && backup.homes.len() == 1);
@@ -95,6 +96,8 @@ pub(super) async fn run(session: &Session, args: &RestoreArgs) -> Outcome {
             Place::beside(session, role).await?
         });
     }
+
+    // Every home stays locked from the comparison to the last write, so that its plan stays true.
     let (mut locks, mut plans, mut keys) = (Vec::new(), Vec::new(), Vec::new());
     for place in &places {
         locks.push(place.lock()?);
@@ -105,6 +108,7 @@ pub(super) async fn run(session: &Session, args: &RestoreArgs) -> Outcome {
     if !args.skip_existing {
         expect_no_conflict(&keys)?;
     }
+
     let mut next = Vec::new();
     for (place, steps) in &plans {
         if steps.iter().all(|step| step.writes.is_empty()) {
@@ -113,7 +117,8 @@ pub(super) async fn run(session: &Session, args: &RestoreArgs) -> Outcome {
         let saved = &backup.homes[&place.role];
         place.home.ensure().map_err(api_error)?;
         for step in steps {
-            write(place, step).map_err(|it| files::unwritable(&path_of(place, &step.path), &it))?;
+            write(place, step)
+                .map_err(|error| files::unwritable(&path_of(place, &step.path), &error))?;
         }
         if !place.home.backup_mark().exists() {
             // A failure only leaves a reminder.
@@ -121,7 +126,8 @@ pub(super) async fn run(session: &Session, args: &RestoreArgs) -> Outcome {
         }
         next.extend(next_steps(session, place, steps, saved));
     }
-    let changed = plans.iter().any(|(_, steps)| steps.iter().any(|it| !it.writes.is_empty()));
+
+    let changed = plans.iter().any(|(_, steps)| steps.iter().any(|step| !step.writes.is_empty()));
     let node_id = backup.main_identity().map(|key| key.node_id());
     let report = Report { schema: "homing.key_restore/v1", changed, node_id, keys, next };
     let text = || {
@@ -227,6 +233,7 @@ fn next_steps(session: &Session, place: &Place, steps: &[Step], saved: &Files) -
     } else {
         "homing".to_owned()
     };
+
     let fleets = merge::fleets(saved);
     let ledger = |name: &&str| merge::ledger_of(saved.get(&format!("fleets/{name}/ledger"))?);
     let relay = fleets.iter().filter_map(ledger).flat_map(|ledger| ledger.relays()).next();
@@ -244,6 +251,7 @@ fn next_steps(session: &Session, place: &Place, steps: &[Step], saved: &Files) -
         // A backup has no name, and a pasted placeholder would become one.
         lines.push(format!("Start the agent, adding its old name and flags: {homing} up{relay}"));
     }
+
     for name in fleets.iter().filter(|_| place.role == AGENT) {
         let has_ledger = place.home.dir().join(format!("fleets/{name}/ledger")).exists();
         lines.push(if has_ledger {

@@ -36,6 +36,7 @@ pub(super) async fn run(session: &Session, args: &RetireArgs) -> Outcome {
         return Err(ApiError::new(Code::Usage, "a retirement cannot go to standard output")
             .hint("name a file: --to retirement"));
     }
+
     let tombstone = match &args.from {
         Some(file) => read(file)?,
         None => {
@@ -46,6 +47,7 @@ pub(super) async fn run(session: &Session, args: &RetireArgs) -> Outcome {
     if let Ok(predecessor) = history::predecessor(&session.home, id, []) {
         history::warn_if_new(args.root.label.as_ref(), &predecessor);
     }
+
     let (address, names) = (Address::of(&id), || vec![id.to_string()]);
     if let Some(file) = &args.to {
         files::create(file, tombstone.bytes())?;
@@ -57,6 +59,8 @@ pub(super) async fn run(session: &Session, args: &RetireArgs) -> Outcome {
             )
         });
     }
+
+    // Any running agent can publish the retirement, so the question says whose address ends.
     let client = session.client()?;
     let info = client.info().await.map_err(|error| {
         error.hint(format!(
@@ -67,6 +71,7 @@ pub(super) async fn run(session: &Session, args: &RetireArgs) -> Outcome {
         let whose = if info.node_id == id { "this agent's" } else { "another agent's" };
         prompt::confirm(&format!("end {whose} address {address} for good?"))?;
     }
+
     let done = client.publish_retirement(&BASE64.encode(tombstone.bytes())).await?;
     history::note(&session.home, tombstone.certificate().expect("a retirement has a certificate"));
     let (mark, told) = (session.out.mark(true), words::count(done.told, "node"));

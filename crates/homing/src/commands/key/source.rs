@@ -30,11 +30,13 @@ pub(super) fn read(
     if path.is_dir() {
         return read_directory(path, unlock, session);
     }
+
     let mut bytes = root::read_or_ask(path)?;
     let is_encrypted = encryption::is_encrypted(&bytes);
     if is_encrypted {
         bytes = unlock.read()?.decrypt(&bytes)?;
     }
+
     if let Some(backup) = Backup::decode(&bytes) {
         if fleet.is_some() {
             return Err(
@@ -44,6 +46,7 @@ pub(super) fn read(
         let failed = |source| api_error(IdentityFileError::Backup { path: path.into(), source });
         return backup.map(Source::Keys).map_err(failed);
     }
+
     if let (Some(fleet), Some(ledger)) = (fleet, merge::ledger_of(&bytes)) {
         if ledger.name() != fleet {
             let message = format!("this is the ledger of fleet {}, not {fleet}", ledger.name());
@@ -53,6 +56,7 @@ pub(super) fn read(
         let bytes = Zeroizing::new(text.into_bytes());
         return Ok(of_files([(format!("fleets/{fleet}/ledger"), bytes)].into()));
     }
+
     let key = match identity_file::parse(path, &bytes) {
         Ok(key) => key,
         Err(error) => {
@@ -67,10 +71,12 @@ pub(super) fn read(
             return words::parse(&text, super::home_owner(session)).map(Box::new).map(Source::Root);
         }
     };
+
     // A fleet's key has the format of an identity, so only its place tells them apart.
     if fleet.is_some() || path.ends_with("key.json") {
         return read_fleet_key(path, fleet, machine::text_of(&key));
     }
+
     let root = RootKey::of(&key).filter(|_| is_encrypted);
     Ok(root.map(Box::new).map_or_else(|| Source::Keys(Backup::of(&key)), Source::Root))
 }
@@ -118,6 +124,8 @@ fn read_directory(dir: &Path, unlock: &UnlockArgs, session: &Session) -> Result<
         [name] if files.is_empty() => return read(&dir.join(name), None, unlock, session),
         _ => return Err(several(dir, &found)),
     }
+
+    // Without a home or a backup, this is the folder of one fleet, or a folder of such folders.
     let ledger = || merge::ledger_of(&root::read_backup(&dir.join("ledger")).ok()?);
     if files.is_empty() && dir.join("key.json").is_file() {
         let Some(ledger) = ledger() else {
@@ -131,6 +139,7 @@ fn read_directory(dir: &Path, unlock: &UnlockArgs, session: &Session) -> Result<
             }
         }
     }
+
     if files.is_empty() {
         return Err(ApiError::new(Code::NotFound, format!("{} has no backup", dir.display()))
             .hint("give the backup's file"));

@@ -83,6 +83,7 @@ pub(super) fn exposures(session: &Session, key: &IdentityKey) -> Vec<Exposure> {
             "a new log begins; rely on the old one only as far as it was witnessed or anchored",
         ),
     ];
+
     if let Some(stored) = stored {
         list.extend(stored_memberships(&stored.fleets).iter().map(invitation));
         list.extend(use_counts(&stored, key));
@@ -150,6 +151,7 @@ fn secrets(session: &Session) -> Vec<Exposure> {
     let mut add = |kind, what: String, remedy: &str| {
         list.push(Exposure::new(kind, format!("if the host was read: {what}"), remedy))
     };
+
     let keyring = Keyring::of(&session.home);
     for folder in keyring.key_folders() {
         let Some(fleet) = folder.file_name().and_then(|it| it.to_str()?.parse::<Name>().ok())
@@ -163,6 +165,7 @@ fn secrets(session: &Session) -> Vec<Exposure> {
         };
         add("fleet_key", format!("the signing key of fleet {fleet}"), &remedy);
     }
+
     for (file, remedy) in FILES.iter().filter(|(file, _)| dir.join(file).exists()) {
         add("secret", format!("the secrets that {file} holds or names"), remedy);
     }
@@ -170,12 +173,14 @@ fn secrets(session: &Session) -> Vec<Exposure> {
     {
         add("secret", "the credentials in proxy.json".to_owned(), "change the proxy's password");
     }
+
     let settings = config::layers(session).map_or_default(|layers| layers.settings());
     for (key, remedy) in SETTINGS {
         if settings.iter().any(|setting| setting.key == key && setting.value.is_some()) {
             add("secret", format!("the secret of {key}"), remedy);
         }
     }
+
     list
 }
 

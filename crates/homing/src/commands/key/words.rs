@@ -89,16 +89,19 @@ pub(super) fn parse(text: &str, expected: Option<NodeId>) -> Result<RootKey, Api
     };
     let (compare, isolate) =
         ("compare them with your copy", "put only the 24 words on one line, in their order");
+
     let readings = layout::read(text).map_err(|fault| match fault {
         Fault::Count(count) => refuse(format!("there must be {WORDS} words, not {count}"), compare),
         Fault::Misspelt(number) => refuse(format!("word {number} is misspelt"), compare),
         Fault::Checksum => refuse("a word is wrong or out of order".to_owned(), compare),
         Fault::Crowded => refuse("they cannot be told from the other text".to_owned(), isolate),
     })?;
+
     let mut roots: Vec<_> = readings.seeds.iter().map(|seed| RootKey::from_seed(*seed)).collect();
     if let Some(at) = roots.iter().position(|root| Some(root.public().node_id()) == expected) {
         return Ok(roots.swap_remove(at));
     }
+
     let root = roots.pop().filter(|_| roots.is_empty());
     let root =
         root.ok_or_else(|| refuse("they can be read in several ways".to_owned(), isolate))?;

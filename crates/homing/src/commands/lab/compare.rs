@@ -112,6 +112,7 @@ pub(crate) async fn run(session: &Session, args: &CompareArgs) -> Outcome {
             args.run.begin(session, "compare", (fleet, args.jobs(), json!(null)), None).await?
         }
     };
+
     let mut rows = rows(&done.trials);
     rows.sort_by(|a, b| a.turnover.total_cmp(&b.turnover));
     let answer = done.answer("homing.lab_comparison/v1", "rows", &rows);

@@ -98,10 +98,12 @@ impl FleetFlags {
         if self.scenario.is_some() && fleet == Fleet::default() {
             crate::output::inform("note: the scenario file is empty or contains only defaults");
         }
+
         if let Some(Route { from, to, .. }) = Route::repeated(&self.route) {
             return Err(ApiError::new(Code::Usage, format!("--route {from},{to} is listed twice"))
                 .hint("routes apply in both directions; remove one"));
         }
+
         macro_rules! take {
             ($($flag:ident => $field:ident),*) => {
                 $(if let Some(value) = self.$flag.clone() { fleet.$field = value; })*
@@ -115,6 +117,8 @@ impl FleetFlags {
         fleet.records = self.records.or(fleet.records);
         fleet.uplink_bytes_per_second = self.uplink.or(fleet.uplink_bytes_per_second);
         fleet.events = self.events.clone().or(fleet.events);
+
+        // The scenario's routes name its own regions, so they go when those are replaced.
         if !self.region.is_empty() {
             (fleet.regions, fleet.routes) = (self.region.clone(), Vec::new());
         }
@@ -126,6 +130,7 @@ impl FleetFlags {
                 ApiError::new(Code::Usage, message).hint("remove --rtt or one of the routes")
             );
         }
+
         self.sessions(&mut fleet);
         Ok(fleet)
     }

@@ -82,6 +82,7 @@ pub(crate) async fn run(session: &Session, args: &RecordArgs) -> Outcome {
             socket.display()
         ));
     }
+
     let (mut log, up, last) = open(&args.file)?;
     let mut roster = Roster::new(args.patience, up, last, clock::wall());
     poll(&clients, &mut roster, &mut log).await?;
@@ -91,6 +92,7 @@ pub(crate) async fn run(session: &Session, args: &RecordArgs) -> Outcome {
         roster.len(),
         log.path.display()
     ));
+
     let length = [args.length, session.timeout].into_iter().flatten().min();
     let (hear, mut heard) = tokio::sync::mpsc::channel(1_024);
     let listening: Vec<_> =
@@ -105,6 +107,7 @@ pub(crate) async fn run(session: &Session, args: &RecordArgs) -> Outcome {
             }
         }
     };
+
     // Cancelling is safe because there is no await between updating the roster and the log.
     let outcome: Result<(), ApiError> = tokio::select! {
         _ = interrupted(length) => Ok(()),
@@ -112,6 +115,7 @@ pub(crate) async fn run(session: &Session, args: &RecordArgs) -> Outcome {
     };
     listening.iter().for_each(tokio::task::JoinHandle::abort);
     outcome?;
+
     let answer = json!({
         "schema": "homing.lab_record/v1", "file": log.path, "lines": log.lines, "agents_up": roster.len(),
     });
@@ -199,15 +203,16 @@ async fn listen(client: Client, hear: tokio::sync::mpsc::Sender<NodeId>) {
 
 /// Opens the log for appending and returns it with the online agents and last timestamp.
 fn open(path: &Path) -> Result<(Log, Vec<NodeId>, Wall), ApiError> {
-    let failed = |e: std::io::Error| {
-        let code = if e.kind() == std::io::ErrorKind::PermissionDenied {
+    let failed = |error: std::io::Error| {
+        let code = if error.kind() == std::io::ErrorKind::PermissionDenied {
             Code::PermissionDenied
         } else {
             Code::NotFound
         };
-        ApiError::new(code, format!("{}: {e}", path.display()))
+        ApiError::new(code, format!("{}: {error}", path.display()))
             .hint("choose a writable file in an existing directory")
     };
+
     let mut file = OpenOptions::new()
         .read(true)
         .write(true)
@@ -218,11 +223,14 @@ fn open(path: &Path) -> Result<(Log, Vec<NodeId>, Wall), ApiError> {
     if file.metadata().map_err(failed)?.len() >= LOG_BYTES_MAX {
         return Err(full(path));
     }
+
     let bytes = std::fs::read(path).map_err(failed)?;
     let whole = bytes.iter().rposition(|b| *b == b'\n').map_or(0, |at| at + 1);
     // Only truncate a last line that this command could have written.
     let is_torn = bytes[whole..].iter().zip(br#"{"at":""#).all(|(a, b)| a == b);
     let whole = if is_torn { whole } else { bytes.len() };
+
+    // Replaying the log gives the agents that were online at its end.
     let mut up = BTreeSet::new();
     let (mut last, mut lines) = (Wall(0), 0);
     for (nth, text) in bytes[..whole].split_inclusive(|b| *b == b'\n').enumerate() {
@@ -242,6 +250,8 @@ fn open(path: &Path) -> Result<(Log, Vec<NodeId>, Wall), ApiError> {
         };
         lines = nth + 1;
     }
+
+    // The file is cut only after every line has proved to be ours.
     file.set_len(whole as u64).map_err(failed)?;
     file.seek(SeekFrom::End(0)).map_err(failed)?;
     let log = Log { path: path.to_owned(), file, bytes: whole as u64, lines };

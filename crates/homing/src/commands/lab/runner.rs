@@ -143,6 +143,7 @@ impl RunFlags {
         temporary: bool,
         deadline: Option<Instant>,
     ) -> Result<RunResults, ApiError> {
+        // The largest trial decides how many fit into memory at once.
         let most = run.request.jobs.iter().filter_map(|j| j.agents).max();
         let agents = most.unwrap_or(run.request.fleet.agents);
         let fleet = Fleet { agents, ..run.request.fleet.clone() };
@@ -153,12 +154,14 @@ impl RunFlags {
             discard(&run.dir, temporary);
             fleet_error(&error)
         })?;
+
         let (exit, (run, played)) = until_stopped(session, move |stop| {
             let played = run.play(&RunOptions { jobs, stop, deadline }, &mut show);
             (run, played)
         })
         .await?;
         let trials = played.map_err(|e| run_error(&e))?;
+
         let done = trials.iter().filter(|(_, trial)| !trial.figures.partial).count();
         let all = run.request.jobs.len();
         let (log_length, dir, request) = (run.log_length(), run.dir, run.request);

@@ -29,12 +29,15 @@ pub(super) async fn print(
                 output::print(&format!("{} {} {text}\n", line.at, line.source));
             }
         }
+
         if !follow {
             break;
         }
+        // The limit on lines applies only to the first batch.
         filter.lines = usize::MAX;
         tokio::time::sleep(POLL_INTERVAL).await;
     }
+
     if query.after_line.is_none() {
         session.out.advise(&format!(
             "note: {service} has no output; Homing sees only that of the commands that it runs"

@@ -38,12 +38,14 @@ pub(super) async fn run(session: &Session, args: &CallArgs) -> Outcome {
         return Err(too_large());
     }
     let arguments = json::parse_exact(source, &bytes)?;
+
     let mut call = ToolCall::default();
     call.server.clone_from(&args.server);
     call.tool.clone_from(&args.tool);
     call.arguments = Some(to_raw_value(&arguments).expect("parsed JSON serialises"));
     call.assume_mcp = args.assume_mcp;
     let done = session.client()?.call_tool(&call, |it| session.out.advise(&progress(&it))).await?;
+
     let result = serde_json::from_str::<Value>(&replace_lone_surrogates(done.result.get()));
     if session.out.format.is_json() {
         session.out.result(&done, Vec::new, String::new);
@@ -51,10 +53,13 @@ pub(super) async fn run(session: &Session, args: &CallArgs) -> Outcome {
         let text = result.as_ref().map_or_else(|_| format!("{}\n", done.result), text);
         output::print_bytes(text.as_bytes());
         // A name says who answers, but a tag does not.
-        if let Some(member) = done.member.as_ref().filter(|_| done.server.starts_with("tag:")) {
+        if done.server.starts_with("tag:")
+            && let Some(member) = &done.member
+        {
             session.out.advise(&format!("answered by {member}"));
         }
     }
+
     if result.is_ok_and(|result| result["isError"] == true) {
         // Most servers report an unknown tool or a wrong argument like a failure of the tool.
         let flag = if args.assume_mcp { " --assume-mcp" } else { "" };

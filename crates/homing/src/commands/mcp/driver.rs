@@ -108,6 +108,7 @@ impl<'a> Driver<'a> {
         let client = self.remote.client.clone();
         let stream = self.remote.open().await?;
         self.start_leg(stream).await?;
+
         loop {
             self.check_host().await?;
             self.perform().await;
@@ -119,6 +120,9 @@ impl<'a> Driver<'a> {
             } else if self.router.waiting() > 0 || self.is_eager {
                 self.find_server();
             }
+
+            // While the backlog is full, the client's input is not read, so that it cannot pile up
+            // here.
             let is_full = self.backlog() >= BACKLOG_MAX;
             tokio::select! {
                 Some((number, event)) = self.events.recv() => self.handle_event(number, event)?,
@@ -208,10 +212,12 @@ impl<'a> Driver<'a> {
     }
 
     async fn start_leg(&mut self, stream: RawStream) -> Result<(), ApiError> {
+        // An HTTP session can be resumed only with the member that holds it.
         let resumed = self.http.clone().filter(|it| it.can_resume() && self.member == stream.peer);
         if resumed.is_none() && !self.may_replay() {
             return self.end_session();
         }
+
         self.is_eager = false;
         self.member.clone_from(&stream.peer);
         let number = self.router.handle_opened(resumed.is_some());
@@ -223,6 +229,7 @@ impl<'a> Driver<'a> {
         let transport = Transport { inputs: Some(sender), stream_id, knows_of_end: false };
         self.legs.insert(number, transport);
         self.is_sticky = self.remote.is_sticky(stream.id).await;
+
         if is_http {
             // HTTP servers close idle connections, so each request opens a stream of its own.
             let route = Arc::new(HostRoute { leg, holder: Holder::of(&stream) });
@@ -314,6 +321,8 @@ impl<'a> Driver<'a> {
                     self.router.forget(number);
                     return Ok(());
                 };
+
+                // What is still in the leg's queue has never reached the server.
                 while let Ok(Input::Letter(letter)) = inputs.try_recv() {
                     self.router.handle_unread(number, letter.message, &error);
                 }

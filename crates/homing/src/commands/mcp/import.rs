@@ -80,6 +80,7 @@ pub(super) async fn run(session: &Session, args: &ImportArgs) -> Outcome {
     let source = read(&file)?;
     let present = session.client()?.services().await?;
     let (servers, left_over) = plan::steps(session, args, &source, &present.services).await?;
+
     let mut import = Import {
         schema: "homing.mcp_import/v1",
         file: source.file.display().to_string(),
@@ -89,6 +90,8 @@ pub(super) async fn run(session: &Session, args: &ImportArgs) -> Outcome {
         left_over,
         assistant: assistant::of_file(&source.file),
     };
+
+    // Whoever is asked must see the preview, even if standard output is reserved for JSON.
     let asks = !args.dry_run && !args.yes && import.servers.iter().any(Step::changes);
     if session.out.format.is_text() {
         output::print(&import.preview());
@@ -99,9 +102,11 @@ pub(super) async fn run(session: &Session, args: &ImportArgs) -> Outcome {
         let hint = "repeat the command with --yes, or choose servers with --only NAME";
         prompt::confirm("Offer these servers?").map_err(|error| error.hint(hint))?;
     }
+
     if !args.dry_run {
         import.apply(session).await;
     }
+
     session.out.result(&import, || import.offered(), || import.summary(session));
     let failure = import.servers.iter().find_map(|step| step.error.as_ref());
     Ok(failure.map_or(OK, |error| error.code.exit()))

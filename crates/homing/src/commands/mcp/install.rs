@@ -85,6 +85,7 @@ pub(super) async fn run(session: &Session, args: &InstallArgs) -> Outcome {
         (client, _) => client,
     };
     let file = args.file.clone().or_else(|| change::default_file(client, &name));
+
     let mut done = Installed {
         schema: "homing.mcp_install/v1",
         name: name.clone(),
@@ -95,6 +96,7 @@ pub(super) async fn run(session: &Session, args: &InstallArgs) -> Outcome {
     if !args.remove {
         describe(session, args, client, &mut done).await?;
     }
+
     if done.written {
         let file = file.as_deref().ok_or_else(|| {
             ApiError::new(Code::NotFound, "cannot determine your home directory")
@@ -109,6 +111,7 @@ pub(super) async fn run(session: &Session, args: &InstallArgs) -> Outcome {
     } else {
         show(session, client, &done);
     }
+
     if args.target.is_none() && !args.remove {
         explain(session, &done.entry);
     }

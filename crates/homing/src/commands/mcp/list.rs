@@ -46,6 +46,7 @@ pub(super) async fn run(session: &Session, args: &ListArgs) -> Outcome {
     query.assume_mcp = args.assume_mcp;
     let wait = session.timeout.or(args.server.is_some().then_some(PEER_WAIT));
     query.timeout_ms = wait.map(|wait| wait.as_millis() as u64);
+
     let mut list = session.client()?.tools(&query).await?;
     if wait.is_none() && homing_mcp_client::is_worth_waiting(&list) {
         session
@@ -54,6 +55,9 @@ pub(super) async fn run(session: &Session, args: &ListArgs) -> Outcome {
         query.timeout_ms = Some(PEER_WAIT.as_millis() as u64);
         list = session.client()?.tools(&query).await?;
     }
+
+    // A request for one peer or tag fails if all its servers do. Offline members come last,
+    // because any other error says more.
     let mut failures: Vec<_> = list.servers.iter().filter_map(|it| it.error.as_ref()).collect();
     failures.sort_by_key(|error| error.code == Code::PeerOffline);
     if args.server.is_some()
@@ -62,10 +66,12 @@ pub(super) async fn run(session: &Session, args: &ListArgs) -> Outcome {
     {
         return Err(first.clone());
     }
+
     let is_explained = (list.tools.is_empty() || !list.lost_fleets.is_empty())
         && info::warn_if_no_member(session).await;
     let names = || list.tools.iter().map(|tool| one_line(&tool.name)).collect();
     session.out.result(&list, names, || text(&list, is_explained));
+
     let notes = failures.iter().map(|error| one_line(&error.message_with_cause()));
     for note in words::abridged(notes, FAILURES_SHOWN_MAX) {
         session.out.advise(&format!("note: {note}"));
@@ -76,6 +82,7 @@ pub(super) async fn run(session: &Session, args: &ListArgs) -> Outcome {
     if let Some(hint) = broken.and_then(|error| error.hint.as_deref()) {
         session.out.advise(hint);
     }
+
     if list.tools.len() < list.total {
         output::inform(
             "note: there are more tools than fit one list; name a peer, or use --search",
@@ -86,6 +93,7 @@ pub(super) async fn run(session: &Session, args: &ListArgs) -> Outcome {
             .out
             .advise("note: not every member or server could be asked, so tools may be missing");
     }
+
     Ok(exit_code(&list))
 }
 

@@ -34,6 +34,7 @@ async fn serve(server: Arc<dyn Server>, client: &Arc<LocalClient>) {
     let dispatcher = Dispatcher::new(server.clone());
     let mut news = Some(server.clone().news());
     let mut running = JoinSet::new();
+
     while let Some(message) = client.next().await {
         while running.try_join_next().is_some() {}
         let news = news.take_if(|_| message.seen.method.as_deref() == Some(INITIALIZE));
@@ -45,6 +46,7 @@ async fn serve(server: Arc<dyn Server>, client: &Arc<LocalClient>) {
             }
             answers = news;
         }
+
         let client = client.clone();
         running.spawn(async move {
             while let Some(answer) = answers.next().await {
@@ -52,6 +54,7 @@ async fn serve(server: Arc<dyn Server>, client: &Arc<LocalClient>) {
             }
         });
     }
+
     server.close();
     // A script that has closed the input waits for its results, but a killed client does not.
     tokio::select! {

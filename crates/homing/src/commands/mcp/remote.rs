@@ -60,6 +60,7 @@ impl Remote {
                 }
                 Err(error) => error,
             };
+
             // Without this limit the process would outlive a client that has exited.
             let timeout = self.timeout.or(self.client.input_ended().then_some(RETRY_DELAY_MAX));
             let is_late = |limit| started.elapsed() >= limit;
@@ -71,6 +72,7 @@ impl Remote {
             if !retries {
                 return Err(error);
             }
+
             output::inform(&format!("{error}; retrying"));
             tokio::time::sleep(delay).await;
             delay = Backoff::new(RETRY_DELAY, RETRY_DELAY_MAX).after(delay);

@@ -34,6 +34,7 @@ impl Requests {
         } else if frame.is_batch {
             self.batches.insert(self.frames, Vec::new());
         }
+
         let mut forward = Vec::new();
         for message in frame.messages {
             match (&frame.defect, message.request_id()) {
@@ -42,6 +43,8 @@ impl Requests {
                 }
                 (Some(defect), Some(id)) => self.respond(self.frames, Message::failure(id, defect)),
                 (Some(defect), None) => {
+                    // A response that cannot be passed on becomes an error, so that the server does
+                    // not wait for it.
                     forward.extend(message.response_id().map(|id| Message::failure(id, defect)));
                 }
                 (None, Some(id)) if self.pending.len() >= IN_FLIGHT_MAX => {

@@ -114,6 +114,7 @@ impl Tools {
         let peer = || params.arguments().map(|of: Peer| of.peer);
         let any_peer = || params.arguments().map(|of: MaybePeer| of.peer);
         let fleet = || params.arguments().map(|of: MaybeFleet| of.fleet);
+
         Ok(match params.name.as_str() {
             "info" => json!(client.info().await?),
             "status" => json!(client.status(any_peer()?.as_deref()).await?),

@@ -109,20 +109,28 @@ async fn replace(session: &Session, mut args: StartArgs) -> Result<(), ApiError>
     let Plan { grace, variables, previous } = plan.map_err(|e| launch::cannot_run(e.into()))?;
     // An upgrade during the drain would hide the program's path.
     launch::program()?;
+
     let _kept_home = args.owner.inherit(&session.home, None)?;
     let turn = take_turn(session)?;
     stop(session, grace).await?;
+
+    // `homing down` cancels the restart by deleting the file of this turn.
     if turn.metadata().is_ok_and(|file| file.nlink() == 0) {
         if let Some(previous) = previous {
             previous.files.restore(&session.home);
         }
         return Err(queue::cancelled());
     }
+
     let Err(error) = lifecycle::start(session, &args, &variables).await else { return Ok(()) };
     // The new daemon is still starting, or another command has started one first.
     let has_daemon = matches!(error.code, Code::Timeout | Code::AlreadyExists)
         && session.home.holder().is_some();
-    let Some(previous) = previous.filter(|_| !has_daemon) else { return Err(error) };
+    if has_daemon {
+        return Err(error);
+    }
+    let Some(previous) = previous else { return Err(error) };
+
     let args =
         StartArgs { owner: args.owner, join: JoinFlags::staged(false), ..StartArgs::default() };
     Err(match roll_back(session, &args, variables, &previous).await {
@@ -164,6 +172,7 @@ async fn stop(session: &Session, grace: Grace) -> Result<(), ApiError> {
         let pid = daemon.as_ref().and_then(|daemon| i32::try_from(daemon.pid).ok());
         is_running() && pid.is_some_and(|pid| kill(Pid::from_raw(pid), signal).is_ok())
     };
+
     match drain::request_stop(session, grace).await {
         Ok(cut) => drain::warn_if_cut(&cut),
         Err(_) => _ = signal(Signal::SIGTERM),
@@ -171,12 +180,14 @@ async fn stop(session: &Session, grace: Grace) -> Result<(), ApiError> {
     if ends_in_time(&is_running).await {
         return Ok(());
     }
+
     if signal(Signal::SIGKILL) {
         output::inform("warning: the daemon did not stop, so it was killed");
     }
     if ends_in_time(&is_running).await {
         return Ok(());
     }
+
     Err(ApiError::new(Code::Timeout, "the daemon does not stop")
         .hint(format!("end the process in {}, then: {HOMING} up", session.home.pid().display())))
 }

@@ -35,11 +35,14 @@ pub(super) async fn activate(
     // The token file may be readable only before switching to the service's user.
     let token = flags.join.credential()?;
     account.impersonate(|| session.home.ensure().map_err(api_error))?;
+
+    // The earlier files, flags and variables are kept, so that a failed start can put them back.
     let snapshot = Snapshot::take(session, target, files).await?;
     let mut changed = token.is_some() || !unit.is_enabled();
     for (path, text) in files {
         changed |= systemctl::write(path, text)?;
     }
+
     let saved = fs::read(session.home.saved_flags()).ok();
     let old_variables = outbound::saved(&session.home).unwrap_or_default();
     let save = |variables| {
@@ -52,6 +55,7 @@ pub(super) async fn activate(
     })?;
     changed |= save(variables)?;
     changed |= saved != fs::read(session.home.saved_flags()).ok();
+
     let services = ExposeFlags::parse(flags)?;
     let staged = fs::read(session.home.staged_services()).ok();
     let mut earlier = None;
@@ -60,6 +64,7 @@ pub(super) async fn activate(
     }
     let waiting = fs::read(session.home.staged_services()).ok();
     changed |= staged != waiting;
+
     let is_due = changed || waiting.is_some();
     let starts = !no_start && unit.scope.is_running() && (is_due || !unit.is_active().await);
     if starts {
@@ -76,8 +81,12 @@ pub(super) async fn activate(
             return Err(error);
         }
     }
+
+    // The unit is enabled only after its start, so that one that fails does not return at the next
+    // boot.
     unit.enable()?;
     unit.scope.reload().await?;
+
     if starts {
         if let Some(joined) = flags.join.complete(session, true).await? {
             output::inform(crate::commands::fleet::offer::after_join(&joined).trim_end());

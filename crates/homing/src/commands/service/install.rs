@@ -83,6 +83,7 @@ fn credential(text: &str) -> Result<(String, PathBuf), String> {
 pub(super) async fn run(session: &Session, selection: &Selection, args: &InstallArgs) -> Outcome {
     check_credentials(session, args)?;
     check_supported(args)?;
+
     let (role, role_settings) = match &args.role {
         None => (Role::Agent, Vec::new()),
         Some(RoleArgs::Relay(flags)) => (Role::Relay, relay::settings(flags)),
@@ -96,12 +97,14 @@ pub(super) async fn run(session: &Session, selection: &Selection, args: &Install
         Some(RoleArgs::Relay(relay)) => flags.join.adopt(&relay.join),
         None => {}
     }
+
     let target = Target::select(session, selection, role)?;
     let mut home = Home::locate(Some(target.home.clone())).map_err(api_error)?;
     if session.identity_given {
         home = home.with_identity(session.home.identity());
     }
     let session = &session.with_home(home);
+
     let mut variables = Variables::of_process();
     if !args.print {
         check(&target, args)?;
@@ -110,6 +113,7 @@ pub(super) async fn run(session: &Session, selection: &Selection, args: &Install
             variables = variables.or_saved(previous_variables(session).await?);
         }
     }
+
     let layers = config::with_flags(session, &flags.settings())?;
     let tun = Settings::parse(&layers).map_err(api_error)?.tun.enabled;
     let services = ExposeFlags::parse(&flags)?;
@@ -117,10 +121,12 @@ pub(super) async fn run(session: &Session, selection: &Selection, args: &Install
         services.checked()?;
         homing_node::preflight::check_declared(&layers).map_err(api_error)?;
     }
+
     let files = match launchd::is_used() {
         true => render_job(session, &target, role, args, tun)?,
         false => render(session, &target, role, args, tun)?,
     };
+
     if args.print {
         let part = |(path, text): (&PathBuf, &String)| match launchd::is_used() {
             // Nothing may precede the start of an XML document.
@@ -137,6 +143,7 @@ pub(super) async fn run(session: &Session, selection: &Selection, args: &Install
         }
         return Ok(OK);
     }
+
     let changed = activate(session, &target, &flags, &variables, &files, args.no_start).await?;
     let heading = if changed { "✓ unit installed\n" } else { "unchanged: unit installed\n" };
     Report::read(&target, Some(changed)).await.print(session, heading);
@@ -184,6 +191,7 @@ fn check(target: &Target, args: &InstallArgs) -> Result<(), ApiError> {
         )
         .hint("run the command with sudo"));
     }
+
     if let Some(other) = Unit::enabled_for(home).filter(|other| other != unit) {
         let message =
             format!("the {} service {} already runs this agent", other.scope.word(), other.name);
@@ -191,7 +199,8 @@ fn check(target: &Target, args: &InstallArgs) -> Result<(), ApiError> {
             ApiError::new(Code::AlreadyExists, message).hint(format!("{HOMING} service remove"))
         );
     }
-    if let Some(other) = unit.home().filter(|_| !unit.uses(home))
+    if let Some(other) = unit.home()
+        && !unit.uses(home)
         && (unit.path().exists() || unit.is_enabled() || Home::at(&other).holder().is_some())
     {
         let message = format!("{} belongs to the agent in {}", unit.name, other.display());
@@ -200,6 +209,7 @@ fn check(target: &Target, args: &InstallArgs) -> Result<(), ApiError> {
             shell_path(home)
         )));
     }
+
     let mut paths = args.credential.iter().map(|(_, file)| file).chain(&args.writable);
     match paths.find(|path| !args.no_start && !path.exists()) {
         Some(path) => {
@@ -269,6 +279,7 @@ fn render(
         sandbox: !args.no_sandbox,
     };
     let mut files = Files::from([(unit.path(), file.render())]);
+
     // Drop-ins outlive a later `install` that does not repeat their flags.
     let mut drop_in = |name: &str, text: &str| {
         files.insert(unit.drop_in_dir().join(format!("{name}.conf")), format!("{HEADER}{text}"));
@@ -282,6 +293,7 @@ fn render(
                 .hint(format!("sudo {HOMING} service install --tun")));
         }
     }
+
     let identity = session.identity_given.then(|| ("identity".to_owned(), session.home.identity()));
     for (name, path) in identity.iter().chain(&args.credential) {
         let path = absolute(path)?;
@@ -289,16 +301,19 @@ fn render(
             if path.ends_with(".cred") { "LoadCredentialEncrypted" } else { "LoadCredential" };
         drop_in(name, &format!("[Service]\n{key}={name}:{path}\n"));
     }
+
     let socket = session.home.socket().map_err(api_error)?;
     let socket_dir = socket.parent().filter(|dir| *dir != target.home);
     for dir in args.writable.iter().map(PathBuf::as_path).chain(socket_dir) {
         let dir = absolute(&systemctl::resolved(dir))?;
+        // The name depends only on the path, so repeating a folder replaces its drop-in.
         let digest = data_encoding::HEXLOWER.encode(&Sha256::digest(&dir)[..4]);
         drop_in(
             &format!("writable-{digest}"),
             &format!("[Service]\n{}", unit_file::writable(&dir)),
         );
     }
+
     Ok(files)
 }
 
@@ -314,6 +329,7 @@ fn render_job(
         return Err(usage("TUN is available only on Linux")
             .hint(format!("{HOMING} service install --set tun.enabled=false")));
     }
+
     let program = program(target, args)?;
     let mut arguments = vec![program, "--home".into(), home.clone()];
     if session.identity_given {
@@ -321,6 +337,7 @@ fn render_job(
     }
     let command = if role == Role::Agent { ["daemon", "run"] } else { [role.word(), "serve"] };
     arguments.extend(command.map(PathBuf::from));
+
     // Every user can read the file. Proxy variables are saved in the home directory instead.
     let mut environment =
         vec![(UNIT_VARIABLE, unit.name.clone()), (plist::HOME_VARIABLE, plist::escape(home)?)];
@@ -328,6 +345,7 @@ fn render_job(
         let value = std::env::var_os(name).filter(|value| !value.is_empty());
         environment.extend(value.map(plist::escape).transpose()?.map(|value| (name, value)));
     }
+
     let job = Plist {
         label: launchd::label(unit).to_owned(),
         arguments: arguments.iter().map(plist::escape).collect::<Result<_, _>>()?,

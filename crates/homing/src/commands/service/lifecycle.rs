@@ -30,6 +30,7 @@ pub(crate) async fn start(
     else {
         return launch::spawn(session, args, variables).await;
     };
+
     args.owner.refuse(&format!("this agent runs as the service {}", unit.name))?;
     if unit.scope == Scope::System && !nix::unistd::geteuid().is_root() {
         output::inform(&match launchd::is_used() {
@@ -46,6 +47,9 @@ pub(crate) async fn start(
         });
         return launch::spawn(session, args, variables).await;
     }
+
+    // A unit takes no flags from this command, so they are saved first, and put back if it does not
+    // start.
     args.warn_of_plain_takeover();
     let previous = args.save_ahead(session)?;
     let started = start_unit(session, &unit).await?;

@@ -38,6 +38,7 @@ impl Plist {
         let environment: String = self.environment.iter().map(variable).collect();
         let account = self.account.as_ref().map(|name| format!("  {}", entry("UserName", name)));
         let account = account.unwrap_or_default();
+
         format!(
             r#"<?xml version="1.0" encoding="UTF-8"?>
 <!DOCTYPE plist PUBLIC "-//Apple//DTD PLIST 1.0//EN" "http://www.apple.com/DTDs/PropertyList-1.0.dtd">

@@ -125,11 +125,13 @@ pub(crate) async fn report_at_join(session: &Session, fleet: &Name) -> Result<()
     if entries.is_empty() {
         return Ok(());
     }
+
     for exception in client.exceptions(fleet).await? {
         let level = if exception.exceeds { "warning" } else { "note" };
         // Programs that read JSON need this too, so it is not left out for them.
         crate::output::inform(&format!("{level}: {exception}"));
     }
+
     let deferring = entries.iter().filter(|entry| {
         entry.standing.our_effect() == Some(GrantEffect::WithinPolicy)
             && entry

@@ -86,6 +86,7 @@ impl Shown {
         if self.0.is_empty() || request.terms.is_some() {
             return Ok(());
         }
+
         let given = request.peer.as_str();
         let entry = match client.trust_show(given).await {
             Ok(found) => Some(found.entry),
@@ -93,6 +94,7 @@ impl Shown {
             Err(error) if matches!(error.code, Code::NotFound | Code::AmbiguousName) => None,
             Err(error) => return Err(error),
         };
+
         let has_options = request.services.is_some()
             || request.lifetime_s.is_some()
             || request.require.is_some()

@@ -61,12 +61,14 @@ pub(crate) fn read(text: &str) -> Result<Readings, Fault> {
     if !is_numbered {
         readings = in_lines(&tokens);
     }
+
     let words = words(&tokens);
     // Without any other text, one word too many is more likely a mistake than a title.
     if readings.is_empty() && (words.contains(&None) || words.len() > WORDS + 1) {
         let windows = words.windows(WORDS).filter_map(|it| it.iter().copied().collect());
         readings = windows.take(READINGS_MAX + 1).collect();
     }
+
     readings.sort();
     readings.dedup();
     if readings.is_empty() {
@@ -75,6 +77,7 @@ pub(crate) fn read(text: &str) -> Result<Readings, Fault> {
     if readings.len() > READINGS_MAX {
         return Err(Fault::Crowded);
     }
+
     let seeds: Zeroizing<Vec<_>> =
         Zeroizing::new(readings.iter().filter_map(|it| seed(it)).collect());
     if seeds.is_empty() {
@@ -126,12 +129,15 @@ fn numbered(tokens: &[Token]) -> Result<Vec<Reading>, Fault> {
         _ => None,
     };
     let pairs: Vec<_> = tokens.windows(2).filter_map(pair).collect();
+
     // A title may have a number too, so prefer 24 pairs in a row that begin with the first.
     let ordered = |window: &[(usize, Option<&'static str>)]| -> Option<Vec<_>> {
         (1..=WORDS).map(|n| window.iter().find(|it| it.0 == n).map(|it| it.1)).collect()
     };
     let blocks = pairs.windows(WORDS).filter(|window| window[0].0 == 1).filter_map(ordered);
     let mut blocks: Vec<_> = blocks.take(READINGS_MAX + 1).collect();
+
+    // Otherwise, collect the pairs from anywhere in the text, unless a number has two words.
     if blocks.is_empty() && ordered(&pairs).is_some() {
         let mut block = Vec::new();
         for number in 1..=WORDS {
@@ -144,6 +150,7 @@ fn numbered(tokens: &[Token]) -> Result<Vec<Reading>, Fault> {
         }
         blocks.push(block);
     }
+
     let readings: Vec<_> = blocks.iter().filter_map(|it| it.iter().copied().collect()).collect();
     match blocks.first().and_then(|block| block.iter().position(Option::is_none)) {
         Some(at) if readings.is_empty() => Err(Fault::Misspelt(at + 1)),

@@ -89,6 +89,7 @@ pub(super) async fn steps(
         return Err(ApiError::new(Code::NotFound, format!("the file has no server named {name}"))
             .hint(format!("choose from: {}", all.join(", "))));
     }
+
     let gateway_port = session.client()?.info().await?.gateway.map(|it| it.listen.port());
     let here = in_current_dir(|dir| Ok(dir.to_owned()))?;
     let settings = assistant::settings(source, &here);
@@ -98,6 +99,8 @@ pub(super) async fn steps(
         return Err(ApiError::new(Code::Usage, "--env needs the names of exported variables")
             .hint("for example: --env KUBECONFIG,AWS_PROFILE"));
     }
+
+    // An entry that fails is noted in its step, and does not keep the others from being imported.
     let planner = Planner { session, args, source, present, settings, here, shell, gateway_port };
     let mut steps = Vec::new();
     for pair @ (entry, service) in &named {
@@ -109,8 +112,9 @@ pub(super) async fn steps(
             steps.push(step);
         }
     }
+
     let is_offered =
-        |name: &Service| steps.iter().any(|it| it.service == *name && it.server.is_some());
+        |name: &Service| steps.iter().any(|step| step.service == *name && step.server.is_some());
     let left_over = planner.left_over().filter(|name| !is_offered(name)).collect();
     Ok((steps, left_over))
 }
@@ -166,6 +170,7 @@ impl Planner<'_> {
             step.reason = Some("it is an extension, which only its assistant can start".to_owned());
             return Ok(());
         }
+
         let reservations = reservations(self.source, entry, &self.settings);
         if !reservations.is_empty() && self.args.only.is_empty() {
             let (why, name) = (reservations.join("; "), shell_quote(&entry.name));
@@ -173,12 +178,14 @@ impl Planner<'_> {
             return Ok(());
         }
         step.overruled = reservations;
+
         let present = self.present.iter().find(|it| it.name == step.service);
         let server = self.server(entry, &step.service, present)?;
         if is_homing(&server.request.target, self.gateway_port) {
             step.reason = Some("it leads to Homing, so peers would act as this agent".to_owned());
             return Ok(());
         }
+
         let options = &server.request.options;
         let is_foreign = |it: &ServiceView| it.options.imported_from != options.imported_from;
         if !self.args.replace && present.is_some_and(is_foreign) {
@@ -187,6 +194,8 @@ impl Planner<'_> {
             return Err(ApiError::new(Code::AlreadyExists, message)
                 .hint("add --replace, or rename the entry"));
         }
+
+        // The headers are in a file of their own, so the daemon's preview misses a change to them.
         let preview = self.session.client()?.preview_expose(&server.request).await?;
         let is_stale =
             |file: &PathBuf| std::fs::read_to_string(file).ok() != Some(server.header_lines());
@@ -197,6 +206,7 @@ impl Planner<'_> {
             }
             Some(_) => Action::Keep,
         };
+
         step.target = Some(shown::target(&server.request.target, Reader::Owner));
         let mut given = options.env.clone();
         if let Some(ServiceView { options: kept, .. }) = present.filter(|it| !is_foreign(it)) {
@@ -231,6 +241,7 @@ impl Planner<'_> {
                 }
                 _ => None,
             };
+
         let project = entry.project.as_ref().or(self.source.project.as_ref()).or(earlier);
         let scope = Scope {
             dialect: self.source.dialect,
@@ -240,6 +251,8 @@ impl Planner<'_> {
             key_folder: self.source.file.parent().filter(|_| self.source.is_of_opencode()),
         };
         let mut server = Server::read(&entry.fields, &scope)?;
+
+        // A folder that the owner has chosen since the last import outranks the entry's.
         if let (Some(it), Target::Command { cwd, .. }) = (present, &mut server.request.target)
             && let Target::Command { cwd: own, .. } = &it.target
             && it.options.imported_from == origin
@@ -247,11 +260,13 @@ impl Planner<'_> {
         {
             cwd.clone_from(own);
         }
+
         server.request.name = Some(name.clone());
         server.request.replace = present.is_some();
         let options = &mut server.request.options;
         options.imported_from = origin;
         options.allow_plain_http = self.args.allow_plain_http && !server.headers.is_empty();
+
         // What the entry sets outranks the shell in the assistant too.
         for (name, value) in self.shell.iter().filter(|it| self.args.env.contains(it.0)) {
             if options.search_path.is_some() && !options.env.contains_key(name) {
@@ -259,6 +274,7 @@ impl Planner<'_> {
                 options.added_to_import.push(name.clone());
             }
         }
+
         if !server.headers.is_empty() {
             check_headers(&server.header_lines())
                 .map_err(|why| invalid("its headers cannot be used".into()).why(why))?;
