@@ -160,28 +160,39 @@ impl Builder {
         let health = Arc::new(Health::default());
         health.set_all("setting_ignored", layers.ignored(&config).iter().map(ToString::to_string));
         let home = preflight::with_configured_identity(home, &config)?;
+
+        // A card or socket path that cannot be used fails the start before the home is created.
         let card = DeclaredCard::read(&layers, &config.offers)?;
         let socket = if self.no_api { None } else { Some(home.socket()?) };
+
+        // The lock comes before the staged token, the key and the store are touched.
         home.ensure()?;
         let lock = home.lock()?;
         let mut fleets = Startup::prepare(&home, self.environment, &mut config)?;
         let proxy = self.install_outbound(&home, &config, &fleets)?;
+
         let (key, is_key_new) = preflight::load_or_create(&home)?;
         let losses = preflight::losses(&home, &config);
         layers.check_owner(&config.dht, key.node_id())?;
+
+        // Opening the store creates it, so whether it is new has to be noted first.
         let is_store_new = !home.database().exists();
         let (store, contents) = Store::open(&home.database(), key.node_id(), clock.now())?;
         let origin = Origin::of(&home, clock.now().wall, is_key_new, is_store_new);
         preflight::check_key(&key, contents.stored.own_record.as_ref())?;
         preflight::check_date(&key, contents.stored.own_record.as_ref(), clock.now().wall)?;
         let declared = Declared::read(card, &layers, &config.offers, &home, &key)?;
+
+        // With a join code, this can wait for a signer until the start is interrupted.
         let rows = &contents.stored.fleets;
         let admission =
             fleets.apply(clock.now(), &home, &key, &mut config, rows, &self.interrupt).await?;
         admission.announce(&health);
+
         let damaged = contents.damaged_rows;
         let rows = (damaged > 0).then(|| format!("{damaged} rows were damaged"));
         health.set_all("store_damaged", losses.into_iter().chain(rows));
+
         let relay = if config.relay.enabled {
             Some(Arc::new(RelayRole::start(&config.relay, &home, key.node_id())?))
         } else {
@@ -189,6 +200,7 @@ impl Builder {
         };
         let registry = BoundRegistry::open(&config.registry, &home).await?;
         let tun = preflight::open_interface(&config.tun, &key)?;
+
         let resources = Resources {
             program: self.program,
             takeover: self.takeover,

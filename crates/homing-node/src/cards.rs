@@ -75,9 +75,13 @@ impl Cards {
             None => None,
             Some(text) => Some(card_ref(text, request.url)?),
         };
+
+        // A declared card cannot change, but publishing the same one again is not an error.
         let _changing = self.changing.lock().await;
         let before = self.agent.query(|agent| agent.own_card().cloned()).await?;
-        if let Some(declared) = self.declared.as_ref().filter(|_| before != card) {
+        if let Some(declared) = &self.declared
+            && before != card
+        {
             return Err(ApiError::new(Code::AlreadyExists, "this agent's card is declared")
                 .why("a declared card is read from its file at every start")
                 .hint(format!("edit that file, then: {HOMING} restart; or {}", declared.hint)));
@@ -85,6 +89,7 @@ impl Cards {
         if self.declared.is_some() {
             return Ok(Done::new(false));
         }
+
         // This order ensures that the file exists while the record refers to it.
         if card.is_some() {
             self.write_card(request.text).await?;
@@ -93,6 +98,8 @@ impl Cards {
             self.name_card(None).await?;
             self.write_card(None).await?;
         }
+
+        // The caller may tell a peer to look at once, so wait for the record that names the card.
         let changed = self.exposures.missing.settle_card() || before != card;
         homing_control::own_record::wait_until(&self.agent, move |record| record.card == card)
             .await;
@@ -203,6 +210,7 @@ async fn serve(sources: (Cards, Arc<Streams>, OwnSummary), stream: Stream) {
     let peer = stream.peer();
     let (http, ours) = tokio::io::duplex(16 * 1_024);
     let (from_http, to_http) = tokio::io::split(ours);
+
     let answer = service_fn(move |request: Request<Incoming>| {
         let (cards, streams, summary) = sources.clone();
         async move {
@@ -241,6 +249,7 @@ async fn serve(sources: (Cards, Arc<Streams>, OwnSummary), stream: Stream) {
             Ok::<_, !>(answer(&cards, &request).await)
         }
     });
+
     let mut server = homing_http::server::http1(REQUEST_TIMEOUT);
     // A peer may half-close after its request.
     server.half_close(true).keep_alive(false);

@@ -55,6 +55,7 @@ pub async fn run_until_stopped(
     raise_open_files();
     let mut terminate = listen(SignalKind::terminate())?;
     let (start_interrupt, mut start) = (builder.interrupt.clone(), pin!(builder.start()));
+
     // A start can wait for a fleet's admission. One that does not is completed, and then stopped.
     let (started, is_terminated) = tokio::select! {
         started = &mut start => (started, false),
@@ -67,6 +68,7 @@ pub async fn run_until_stopped(
         Err(StartError::Join(_)) if is_terminated => return Ok(StopCause::Signal),
         started => started.map_err(|error| ApiError::from(&error))?,
     };
+
     // Until here, Ctrl-C has its default effect and ends a slow start at once.
     let mut interrupt = listen(SignalKind::interrupt())?;
     info!(me = %node.node_id().fmt_short(), "running");
@@ -74,6 +76,7 @@ pub async fn run_until_stopped(
     if let Some(interval) = systemd::heartbeat_interval() {
         node.shared.agent.spawn(send_heartbeats(node.clone(), interval));
     }
+
     tokio::select! {
         ended = node.stopped() => return ended.map(|()| StopCause::Request),
         _ = terminate.recv() => info!("stopping: SIGTERM"),
@@ -87,6 +90,8 @@ pub async fn run_until_stopped(
             return Ok(StopCause::Request);
         }
     }
+
+    // The drain may outlast the service manager's own time limit, so ask for an extension.
     let drain = &node.shared.drain;
     let limit_us = (drain.grace + STOP_MARGIN).as_micros();
     systemd::notify(&format!("STOPPING=1\nEXTEND_TIMEOUT_USEC={limit_us}"), "draining");

@@ -144,6 +144,8 @@ impl Driver {
             fleet_activity: node.dialer.fleet_activity.clone(),
             replicas_changed: node.dialer.replicas_changed.clone(),
         };
+
+        // If the audit log is open already, the core hears of that before any other input.
         driver.on_log(driver.audit.opened());
         driver
     }
@@ -183,12 +185,14 @@ impl Driver {
     ) -> Result<(), StoreError> {
         let mut head = self.audit.head();
         loop {
+            // Outputs come first, because the agent may have queued some before the driver ran.
             self.watches.save(&self.agent, &mut self.disk);
             self.perform_all();
             if self.stopping {
                 return self.flush().await;
             }
             self.advance_disk();
+
             self.backlog_since =
                 (!wire.is_empty()).then(|| self.backlog_since.unwrap_or_else(|| self.clock.mono()));
             let check = self.relay.is_some().then(|| self.clock.mono().after(RELAY_RECORD_CHECK));
@@ -196,6 +200,7 @@ impl Driver {
                 .into_iter()
                 .flatten()
                 .min();
+
             // The choice among those that are ready is random, so that none can starve another.
             tokio::select! {
                 request = requests.recv() => match request {
@@ -213,6 +218,8 @@ impl Driver {
                 round = self.disk.finished() => self.on_round(round)?,
                 () = self.clock.until(deadline) => {}
             }
+
+            // Deadlines are served after every input, so that a busy driver does not miss them.
             self.wake();
             self.watches.sample(self.clock.now(), &self.agent);
         }
@@ -290,11 +297,13 @@ impl Driver {
     fn on_event(&mut self, event: TransportEvent) {
         match event {
             TransportEvent::Input(input) => {
+                // The core takes the input, so note first what has to follow it.
                 let reachability = matches!(input, Input::Endpoint(_));
                 let link = if let Input::LinkUp(up) = &input { Some(up.link) } else { None };
                 if may_change_fleets(&input) {
                     self.fleet_activity.send_replace(());
                 }
+
                 self.handle(input);
                 if let Some(link) = link {
                     self.report_path(link);
@@ -461,16 +470,21 @@ impl Driver {
             }
             self.writes.on_saved()
         };
+
         self.release(released);
+        // The core is told only when the store begins or ceases to fail.
         if was_failing != self.writes.is_failing() {
             self.agent.set_store_writable(now, !self.writes.is_failing());
         }
+
+        // A lasting fault fails the postponed commands too, so they run only if there is none.
         if let Some(fault) = self.writes.lasting_fault(now.mono) {
             self.fail_unsaved_commands(fault);
         }
         for (command, reply) in std::mem::take(&mut self.postponed) {
             self.command(command, Some(reply));
         }
+
         for event in events {
             self.on_log(Some(event));
         }

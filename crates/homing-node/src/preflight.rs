@@ -71,12 +71,15 @@ pub async fn check(start: &Start<'_>) -> Result<Vec<ConfigError>, StartError> {
     check_home(&home)?;
     DeclaredCard::read(start.layers, &config.offers)?;
     defects.extend(check_targets(start.layers, &config.offers).err());
+
     let tokens = startup::apply_routes(&home, start.token, &mut config);
     let mut relays = config.relays.clone();
     relays.extend(tokens.into_values().flat_map(|token| token.relays));
     let outbound = Outbound::new(start.variables);
     Proxy::for_relays(&outbound.proxies, &relays)?;
     RelayBook::trusting(&relays, outbound.authorities)?;
+
+    // A key that is generated here only stands in for the one that a first start would create.
     let key = existing_identity(&home)?.unwrap_or_else(identity_file::generate);
     start.layers.check_owner(&config.dht, key.node_id())?;
     let now = Clock::start().now();
@@ -86,6 +89,7 @@ pub async fn check(start: &Start<'_>) -> Result<Vec<ConfigError>, StartError> {
     let stored = store::peek_record(&home.database(), key.node_id());
     check_key(&key, stored.as_ref())?;
     check_date(&key, stored.as_ref(), now.wall)?;
+
     if config.relay.enabled {
         homing_relay::role::check(&config.relay, &home)?;
     }
@@ -97,10 +101,12 @@ pub async fn check(start: &Start<'_>) -> Result<Vec<ConfigError>, StartError> {
             opened => drop(opened?),
         }
     }
+
     // This judges a token by the notices that it carries; a later revocation shows at the start.
     if let Some(token) = start.token {
         startup::rehearse(now, token, &key, &config)?;
     }
+
     defects.extend(optional_ports(start.layers, &config, ports));
     defects.extend(anchoring::defect(start.layers, &config));
     defects.extend(attestation::defects(start.layers, &config.attest, home.dir()));

@@ -16,6 +16,7 @@ pub(crate) fn start_services(node: &Node) {
     agent.spawn(shared.databases.clone().run());
     agent.spawn(shared.streams.clone().report_peers(shared.transport.clone()));
     shared.streams.take_decided(&shared.transport);
+
     let files = Files {
         dialer: dialer.clone(),
         message_state: shared.message_state.clone(),
@@ -28,12 +29,14 @@ pub(crate) fn start_services(node: &Node) {
         dialer.clone(),
         shared.message_state.clone(),
     ));
+
     if config.content.serve {
         task::spawn(shared.content.clone().serve());
     }
     agent.spawn(shared.content.clone().upkeep());
     agent.spawn(shared.content.clone().scrub());
     agent.spawn(node.clone().keep_inheriting());
+
     if let Some(interface) = &shared.tun {
         interface.serve(dialer);
     }
@@ -46,6 +49,7 @@ pub(crate) fn start_services(node: &Node) {
     if let Some(delay) = config.dht.decide_after {
         agent.spawn(homing_discovery::dht::choice::run(agent.clone(), delay));
     }
+
     node.start_forwards();
     task::spawn(node.clone().keep_configured());
     agent.spawn(node.clone().publish_held_back());

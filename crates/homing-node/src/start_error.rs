@@ -149,6 +149,7 @@ fn no_interface(error: &StartError, name: &str, source: &std::io::Error) -> ApiE
     use std::io::ErrorKind::{AlreadyExists, NotFound, PermissionDenied, ResourceBusy};
     // EPERM: the capability is missing. EACCES: the device is not writable, or IPv6 is off.
     let not_capable = source.raw_os_error() != Some(nix::libc::EACCES);
+
     let (code, hint) = match source.kind() {
         _ if !cfg!(target_os = "linux") => (
             Code::ConfigInvalid,
@@ -179,6 +180,7 @@ fn no_interface(error: &StartError, name: &str, source: &std::io::Error) -> ApiE
              enabled: sysctl net.ipv6.conf.all.disable_ipv6 net.ipv6.conf.default.disable_ipv6".to_owned(),
         ),
     };
+
     ApiError::new(code, error.to_string()).why(source.to_string()).hint(hint)
 }
 

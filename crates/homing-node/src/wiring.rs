@@ -361,6 +361,7 @@ impl Resources {
             is_sandboxed: self.config.gateway.mesh_only,
             may_have_moved: !self.origin.is_first,
         };
+
         let stored = std::mem::take(&mut self.contents.stored);
         let seed = identity_file::random_seed();
         Agent::new(settings, self.key.clone(), stored, seed, self.clock.now())

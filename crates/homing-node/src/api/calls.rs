@@ -19,6 +19,7 @@ pub(super) async fn follow_calls(
     query: Parameters<CallQuery>,
 ) -> Result<Response, ErrorResponse> {
     let filter = state.node.call_filter(&parameters(query)?).await?;
+
     let groups = stream::unfold(state.node.shared.calls.follow(), |mut feed| async move {
         loop {
             match feed.recv().await {
@@ -29,6 +30,8 @@ pub(super) async fn follow_calls(
             }
         }
     });
+
+    // Gaps are found before the filter is applied, because a missed call might have matched.
     let mut expected = None;
     let events = groups.take_until(state.node.shared.agent.ended()).flat_map(move |group| {
         let mut events = Vec::new();
@@ -43,5 +46,6 @@ pub(super) async fn follow_calls(
         }
         stream::iter(events)
     });
+
     Ok(respond_after(event("ready", &FollowReady { schema: Schema::new() }), events))
 }

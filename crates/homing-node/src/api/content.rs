@@ -57,6 +57,7 @@ fn report<Done: Serialize + Send + 'static, Progress: Serialize + PartialEq + Se
     work: BoxFuture<'static, Result<Done, ApiError>>,
     look: impl Fn(Node) -> BoxFuture<'static, Option<Progress>> + Send + 'static,
 ) -> Response {
+    // Each step of the stream yields one event, and a state of `None` ends it.
     let state = Some((work, tokio::time::interval(PROGRESS_EVERY), None, node, look));
     respond(stream::unfold(state, move |state| async move {
         let (mut work, mut every, mut reported, node, look) = state?;
@@ -75,6 +76,7 @@ fn report<Done: Serialize + Send + 'static, Progress: Serialize + PartialEq + Se
                     return Some((event, Some((work, every, reported, node, look))));
                 }
             };
+
             // The last progress can have warnings, which quick work must not lose.
             let looking = look(node.clone());
             let progress = if ended.is_ok() { looking.await } else { None };
@@ -83,6 +85,7 @@ fn report<Done: Serialize + Send + 'static, Progress: Serialize + PartialEq + Se
                     (event("progress", &progress), std::future::ready(ended).boxed());
                 return Some((event, Some((work, every, progress, node, look))));
             }
+
             let last = match ended {
                 Ok(done) => event("done", &done),
                 Err(error) => event("error", &error),

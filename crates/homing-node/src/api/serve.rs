@@ -51,19 +51,24 @@ pub(super) async fn serve(
     let stop = watch::Sender::new(false);
     let mut shutdown = pin!(shutdown);
     let spares = Spares::default();
+
     loop {
         let (Accepted { stream, is_spare }, permit) = tokio::select! {
             next = acceptor.next(|| accept(&listener, &spares)) => next,
             () = &mut shutdown => break,
         };
+
         let (caller, router) = (Caller::of(&stream), router.clone());
         let service = service_fn(move |request: Request<Incoming>| {
             let home = HomeFlag::of_request(request.headers());
             home.scope(answer(router.clone(), caller, is_spare, request))
         });
+
+        // A spare descriptor carries one request, so that it is soon free for the next caller.
         let mut protocol = server::http1(HEAD_MAX);
         protocol.keep_alive(!is_spare).max_buf_size(HEAD_BYTES_MAX);
         let connection = protocol.serve_connection(TokioIo::new(stream), service).with_upgrades();
+
         let (mut stopped, spares) = (stop.subscribe(), spares.clone());
         task::spawn(async move {
             let mut connection = Box::pin(connection);
@@ -76,10 +81,14 @@ pub(super) async fn serve(
                 connection.as_mut().graceful_shutdown();
                 let _ = connection.as_mut().await;
             }
+
+            // The descriptor has to be closed before a spare can take its place.
             drop((connection, permit));
             spares.refill();
         });
     }
+
+    // Stop listening first, so that new callers fail at once while the others finish.
     drop(listener);
     stop.send_replace(true);
     // Wait for every connection to close.

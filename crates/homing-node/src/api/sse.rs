@@ -99,8 +99,11 @@ async fn arrival(listener: &mut ProgramListener, state: &ApiState) -> Result<Sse
         Arrival::Stream(stream) => (stream.id(), stream.peer()),
         Arrival::Connection(connection) => (connection.id, connection.peer),
     };
+
     // Stored before the next await: if that is cancelled, dropping the stream would end it cleanly.
     state.waiting.lock().insert(id, arrival);
+
+    // A stream that nobody takes is aborted, so that its peer is not left waiting.
     let (waiting, service) = (state.waiting.clone(), listener.service().clone());
     task::spawn(async move {
         tokio::time::sleep(TAKE_MAX).await;
@@ -114,6 +117,7 @@ async fn arrival(listener: &mut ProgramListener, state: &ApiState) -> Result<Sse
             _ => {}
         }
     });
+
     let (peer, fleets) = state.node.shared.agent.caller(peer).await?;
     let incoming = IncomingStream { schema: Schema::new(), id, service, peer, fleets };
     Ok(event("stream", &incoming))

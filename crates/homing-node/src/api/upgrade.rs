@@ -72,13 +72,15 @@ pub(super) async fn connect(
 ) -> Result<Response, ErrorResponse> {
     let switch = upgradable(&mut request, &[UPGRADE_PROTOCOL, UPGRADE_SOCKET, UPGRADE_LISTENER])?;
     let wanted: ConnectQuery = parameters(Query::try_from_uri(request.uri()))?;
-    let service = wanted.service.parse().map_err(|e: homing_types::name::LabelError| {
+    let service = wanted.service.parse().map_err(|error: homing_types::name::LabelError| {
         ApiError::new(Code::Usage, format!("{:?} is not a valid service name", wanted.service))
-            .why(e.to_string())
+            .why(error.to_string())
     })?;
     let limit = Duration::from_millis(wanted.timeout_ms.unwrap_or(TIMEOUT_DEFAULT_MS));
     let dialer = &state.node.shared.dialer;
     let extensible = wanted.timeout_ms.is_none() || awaits_evidence(request.headers());
+
+    // With a listener, nothing is dialled for this request. Its connections come later.
     if switch.to == UPGRADE_LISTENER {
         let forward = Forward {
             dialer: dialer.clone(),
@@ -93,11 +95,14 @@ pub(super) async fn connect(
             .body(Body::empty())
             .expect("the parts are valid"));
     }
+
     let earlier = request.headers().get(homing_api::HEADER_CONTINUES);
     let earlier = earlier.map(|id| number(id.to_str().unwrap_or_default())).transpose()?;
     let attempt = |timeout| {
         dialer.connect_for_user(&wanted.peer, &service, CallLimit { timeout, extensible }, earlier)
     };
+
+    // The gateway may route the requests of a forward or an HTTP client one by one.
     let tunnels = &state.node.shared.tunnels;
     if wanted.forward {
         let server = tunnels.for_forward(&wanted.peer, &service, wanted.shared);
@@ -109,6 +114,7 @@ pub(super) async fn connect(
         let opening = in_attempts(limit, ATTEMPT_MAX, attempt);
         return routed::connect(switch, server, opening, &state.node).await;
     }
+
     let stream = in_attempts(limit, ATTEMPT_MAX, attempt).await?;
     carry(switch, stream, &state.node).await
 }

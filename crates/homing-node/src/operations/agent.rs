@@ -38,8 +38,11 @@ impl Node {
                 (agent.own_record().cloned(), ticket_of(agent), agent.addresses(), superseded)
             })
             .await?;
+
+        // Both calls update health items, which the answer includes.
         self.check_key().await?;
         self.fleet_monitor().refresh().await?;
+
         let dht = self.dht_brief().await?;
         let shared = &self.shared;
         let (facts, now) = (shared.transport.facts(), self.now());

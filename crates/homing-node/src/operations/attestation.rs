@@ -71,6 +71,7 @@ impl Node {
     /// `not_found`, `peer_not_trusted`, `peer_offline`.
     pub async fn attest_peer(&self, request: AttestPeerRequest) -> Result<AttestedPeer, ApiError> {
         let (name, verifier) = (&request.peer, &self.shared.attester.verifier);
+
         // A verdict on one member would say nothing about the next one that a tag leads to.
         peer_ref(name)?;
         let stream = verifier.open(name).await.map_err(|error| match error.code {
@@ -80,6 +81,7 @@ impl Node {
             }
             _ => error,
         })?;
+
         let (peer, now) = (stream.peer(), self.now());
         let known = self.query(move |agent| {
             let granted = agent.access(now, peer).grant_evidence().by_grant;
@@ -94,13 +96,15 @@ impl Node {
         });
         let gone = || ApiError::new(Code::PeerOffline, format!("{name} has just disconnected"));
         let (mut challenge, record, granted, in_force) = known.await?.ok_or_else(gone)?;
+
         // GPUs take many seconds. The report also serves the requirements that are in force.
-        let needs_gpu = |r: &Requirement| r.kinds().contains(&EvidenceKind::Nvidia);
-        if request.require.as_ref().is_some_and(|r| !needs_gpu(r))
+        let needs_gpu = |required: &Requirement| required.kinds().contains(&EvidenceKind::Nvidia);
+        if request.require.as_ref().is_some_and(|required| !needs_gpu(required))
             && !in_force.iter().any(needs_gpu)
         {
             challenge.kinds.remove(&EvidenceKind::Nvidia);
         }
+
         let requirement = request.require.clone().or(granted);
         let findings = match request.published {
             true => verifier.published(stream, &record, requirement.as_ref()).await,
@@ -112,6 +116,7 @@ impl Node {
             }
             Err(reason) => (EvidenceStatus::Rejected(reason.clone()), reason),
         };
+
         // The core logs only the verdicts that govern access.
         if request.published || request.require.is_some() {
             let reason = format!("{reason} (one-off check)");
@@ -119,12 +124,13 @@ impl Node {
                 EvidenceVerdict::attestation(peer, findings.digest, status.label(), &reason);
             verifier.send_command(AttestationCommand::Log(entry)).await?;
         }
+
         let report =
             Some(Report { challenge, digest: findings.digest, appraisal: findings.appraisal });
         let required = requirement.into_iter().collect();
         let view = AttestationView { peer, status, reason, required, report, expires: None };
         let verdict = verdict_of(self.summary(peer).await?, view);
-        let bundle = findings.bundle.map(|b| b.to_json());
+        let bundle = findings.bundle.map(|bundle| bundle.to_json());
         Ok(AttestedPeer { schema: Schema::new(), verdict, bundle })
     }
 }

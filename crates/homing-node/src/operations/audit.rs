@@ -168,6 +168,7 @@ impl Node {
         if text.parse::<NodeId>().is_ok() || text.parse::<IpnsName>().is_ok() {
             return Ok(subjects);
         }
+
         let peers = self.trust_list().await?.entries.into_iter().map(|entry| entry.peer);
         let own = self.info().await?;
         let agents = peers.map(|peer| (peer.name, peer.node_id)).chain([(own.name, own.node_id)]);
@@ -175,6 +176,8 @@ impl Node {
         subjects.extend(named.map(|(_, id)| id.to_string()));
         let peers = self.status(Some(text)).await.into_iter().flat_map(|status| status.peers);
         subjects.extend(peers.map(|status| status.peer.node_id.to_string()));
+
+        // A reference is logged under its IPNS names, not under the name that the user knows.
         let Ok(name) = text.parse::<ReferenceName>() else { return Ok(subjects) };
         let content = &self.shared.content;
         let Some(owner) = other else {
@@ -183,6 +186,7 @@ impl Node {
             subjects.extend(content.ipns_names(&name).await?);
             return Ok(subjects);
         };
+
         let kept = content.logged_versions(owner, &name).await?.into_iter();
         subjects.extend(kept.map(|version| version.update.name));
         let key = ReferenceKey::Bound { owner, name };
@@ -246,6 +250,7 @@ fn page(
 ) -> Result<(Vec<AuditEntry>, Option<u64>), ApiError> {
     let (size, since) = (logs.size(), query.since.map_or(Wall(0), |since| since.0));
     let oldest = logs.count_before(since).map_err(|error| read_error(&error))?;
+    // Nothing before `oldest` can match, so the scan leaves it out in either direction.
     let mut indexes = match query.start {
         Some(start) if query.reverse => oldest..size.min(start.saturating_add(1)),
         Some(start) => oldest.max(start)..size,
@@ -253,20 +258,25 @@ fn page(
     };
     let mut indexes =
         std::iter::from_fn(|| if query.reverse { indexes.next_back() } else { indexes.next() });
+
     let limit = query.limit.unwrap_or(PAGE_ENTRIES_DEFAULT) as usize;
     let (mut entries, mut first, mut block) = (Vec::new(), 0, Vec::new());
     for index in indexes.by_ref().take(SCAN_ENTRIES_MAX) {
+        // Neighbouring entries share a block, which is read once for all of them.
         if !(first..first + block.len() as u64).contains(&index) {
             (first, block) = logs.block_with(index).map_err(|error| read_error(&error))?;
         }
+
         let damaged = |error| broken(format!("entry {index}: {error}"));
         let bytes = block.get((index - first) as usize).map_or(&[][..], Vec::as_slice);
         let entry = UnverifiedEntry::parse(bytes).map_err(damaged)?;
+
+        // Verifying a signature is costly, so it is done only for the entries that match.
         let claimed = entry.claimed();
         let subject = claimed.fact.subject(&claimed.author);
         if claimed.time >= since
             && query.kind.as_ref().is_none_or(|kind| kind == claimed.fact.kind())
-            && (subjects.is_empty() || subjects.iter().any(|it| subject.starts_with(it)))
+            && (subjects.is_empty() || subjects.iter().any(|prefix| subject.starts_with(prefix)))
         {
             entries.push(entry_view(index, &entry.verify().map_err(damaged)?)?);
         }
@@ -274,6 +284,7 @@ fn page(
             break;
         }
     }
+
     Ok((entries, indexes.next()))
 }
 

@@ -25,20 +25,27 @@ impl Node {
         let ShareTicket { secret, ticket } = spelling::share_ticket(&request.line)?;
         let peer = self.first_contact(&ticket.to_string()).await?.expect("it is a ticket");
         let timeout = request.timeout_ms.map_or(WAIT_DEFAULT, Duration::from_millis);
+
+        // These are only needed to word an error, in case the claim fails.
         let lender = self.summary(peer).await?.label();
         let now = self.now();
-        let direct = Addresses::new(self.query(move |it| it.peer(now, peer).dialled_at).await?);
+        let direct =
+            Addresses::new(self.query(move |agent| agent.peer(now, peer).dialled_at).await?);
+
         let claim = Command::Share(ShareCommand::Borrow { peer, secret, timeout });
         let answer = self
             .command(&lender, claim)
             .await
-            .map_err(|it| unreached(it, self.node_id(), direct))?;
+            .map_err(|error| unreached(error, self.node_id(), direct))?;
         expect_answer!(Answer::Borrowed(answer) = answer);
         let service = answer.map_err(|refusal| refused(&lender, self.node_id(), refusal))?;
+
+        // A member may have the lender's name. The lookup makes that known, whatever it returns.
         if let Some(name) = self.summary(peer).await?.name {
             let lookup = Command::Resolve { peer: PeerRef::Name(name), timeout: NAMESAKE_WAIT };
             let _ = self.shared.agent.raw_command(lookup).await;
         }
+
         let share = tokio::time::timeout(timeout, self.await_share(peer, service)).await;
         let share = share.map_err(|_| {
             ApiError::new(
@@ -47,6 +54,7 @@ impl Node {
             )
             .hint(format!("run the line again, or see why: {HOMING} trust show {peer}"))
         })??;
+
         let mut shares = self.list_shares().await?;
         shares.lent.retain(|it| it.peer.as_ref().is_some_and(|it| it.node_id == peer));
         shares.borrowed = vec![share];
@@ -89,6 +97,7 @@ fn refused(lender: &str, me: NodeId, refusal: ClaimRefusal) -> ApiError {
         ApiError::new(Code::InvitationInvalid, message)
             .hint("ask its owner for a new line from: homing share SERVICE")
     };
+
     match refusal {
         ClaimRefusal::Unknown => invalid(format!("{lender} does not know this line"))
             .why("a line is lost if its agent moves with only its key"),

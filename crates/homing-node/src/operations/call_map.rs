@@ -47,6 +47,7 @@ impl Node {
     async fn map_plan(&self, fleet: Option<FleetView>) -> Result<Plan, ApiError> {
         let (now, me) = (self.now(), self.node_id());
         let has_fleet = fleet.is_some();
+
         let peers = self.query(move |agent| {
             let member = |peer: PeerView| {
                 let basis = agent.access(now, peer.node_id).outgoing(&permission()).basis;
@@ -62,12 +63,15 @@ impl Node {
             peers.filter(|peer| peer.trust.relation == Relation::Pairwise).map(member).collect()
         });
         let mut members: BTreeMap<_, _> = peers.await?;
+
         let name = self.myself().name.map(|name| name.to_string());
         let agent = MapAgent { node_id: me, name, tags: Vec::new() };
         members.insert(me, Member { agent, obstacle: None });
         let Some(fleet) = fleet else {
             return Ok(Plan { members: members.into_values().collect(), proof: None });
         };
+
+        // With proof of a key that can sign the policy, this agent needs no rule to ask a member.
         let proof = Keyring::of(self.home()).prove_key(now.wall, &fleet.ledger, me);
         for entry in self.roster(&fleet).await? {
             let (theirs, node_id) = (&entry.membership, entry.membership.node_id());
@@ -85,6 +89,7 @@ impl Node {
             let tags = theirs.tags.iter().map(ToString::to_string).collect();
             members.insert(node_id, Member { agent: MapAgent { node_id, name, tags }, obstacle });
         }
+
         Ok(Plan { members: members.into_values().collect(), proof })
     }
 }

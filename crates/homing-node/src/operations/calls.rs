@@ -42,6 +42,7 @@ impl Node {
     /// `not_found` if the call is not kept or there is no audit log, `audit_chain_broken` if the
     /// files were changed, or `timeout` if the audit log does not take the batch.
     pub async fn call_proof(&self, id: u64) -> Result<CallProof, ApiError> {
+        // A call can be proven only once it is in a sealed batch.
         let log = &self.shared.calls;
         log.flush().await;
         let mut found = self.call_inclusion(id).await?;
@@ -59,6 +60,8 @@ impl Node {
                 .why("only calls that were made with audit.enabled = true can be proven")
                 .hint(format!("check audit.enabled in: {HOMING} config list"))
         })?;
+
+        // The batch's entry reaches the audit log in the background, so it may not be there yet.
         for poll in 0..ENTRY_POLLS_MAX {
             let (sealed, fact) = (inclusion.sealed, inclusion.fact.clone());
             let search = move |reader: &mut Reader| {
@@ -71,11 +74,14 @@ impl Node {
                 let proof = self.read_audit(move |reader| prove(reader, index)).await?;
                 return Ok(inclusion.into_proof(proof));
             }
+
+            // A batch that was sealed earlier may have lost its entry in a crash.
             if poll == 0 && was_sealed {
                 log.commit_again(sealed.max(self.now().wall), inclusion.fact.clone()).await;
             }
             tokio::time::sleep(ENTRY_POLL).await;
         }
+
         Err(ApiError::new(Code::Timeout, format!("the audit log has not recorded call {id} yet"))
             .why("it is switched off, cannot be written or is waiting for its witnesses")
             .hint(format!("{HOMING} doctor")))

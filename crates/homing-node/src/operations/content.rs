@@ -93,6 +93,7 @@ impl Node {
             return Err(ApiError::new(Code::Usage, "`exact` needs `folder_to`"));
         }
         let overwrite = Overwrite::of(&request);
+
         let what = request.what.trim();
         let mut plan =
             match cid_in(what).filter(|_| what.starts_with('b') || what.starts_with("/ipfs/")) {
@@ -102,15 +103,17 @@ impl Node {
                 }
                 None => self.follow_references(what, began).await?,
             };
+
         for holder in request.from {
             // Any one member of a tag may be the only one that has the content.
             match self.tagged(&holder, Service::CONTENT).await? {
                 Some(members) => {
-                    plan.spec.from.extend(members.iter().map(|it| it.peer.to_string()))
+                    plan.spec.from.extend(members.iter().map(|member| member.peer.to_string()))
                 }
                 None => plan.spec.from.push(holder),
             }
         }
+
         let earlier = self.shared.content.versions_before(&plan.spec);
         plan.spec.lineage.extend(earlier.iter().map(ContentId::to_string));
         plan.spec.size_max = request.max_size_bytes;

@@ -51,6 +51,7 @@ impl Node {
     /// `dht_disabled`, `usage`, `timeout`, `limit_reached`.
     pub async fn dht_lookup(&self, request: DhtLookupRequest) -> Result<DhtLookup, ApiError> {
         let (timeout, text) = (within(request.timeout_ms)?, request.key.trim().to_owned());
+        // A short node ID would parse as a name, so a known agent's is recognised first.
         let by_prefix = self.shared.agent.holder(&text).await;
         let by_prefix = by_prefix.filter(|id| id.fmt_short() == text).map(PeerRef::NodeId);
         let (kind, key) = match by_prefix.unwrap_or(peer_ref(&text)?) {
@@ -59,9 +60,11 @@ impl Node {
             PeerRef::Name(name) => (DhtKeyKind::Name, DhtKey::Name(name)),
             PeerRef::Member(name) => (DhtKeyKind::Name, DhtKey::Name(name.member)),
         };
+
         let answer = self.command(&text, Command::DhtLookup { key, timeout }).await?;
         expect_answer!(Answer::DhtLookup(found) = answer);
         self.shared.dht_lookups.fetch_add(1, Ordering::Relaxed);
+
         let (found, now) = (*found, self.now());
         self.query(move |agent| {
             let who = |id: NodeId| summary(agent, id, now);

@@ -69,6 +69,7 @@ impl Node {
         if !(1..=PAGE_MAX).contains(&limit) {
             return Err(usage("the limit must be between 1 and 10,000"));
         }
+
         let (known, text) = (self.known_agents().await?, query.q.trim().to_lowercase());
         let mut found: Vec<_> = known.values().filter(|agent| matches(agent, &text)).collect();
         if let Some(fleet) = &query.fleet {
@@ -78,8 +79,11 @@ impl Node {
             let tag = tag.trim_prefix("tag:");
             found.retain(|agent| agent.tags.iter().any(|other| other == tag));
         }
+
+        // The counts are taken before the chosen filter, so that they show what each would list.
         let [all, direct, relayed, away, untrusted, outdated, _] =
             FILTERS.map(|(_, filter)| found.iter().filter(|agent| filter(agent)).count());
+
         found.retain(|agent| filter(agent));
         found.sort_by_key(|&a| (Reverse(rank(a)), a.peer.name.is_none(), a.peer.name.as_ref()));
         Ok(AgentList {
@@ -91,6 +95,7 @@ impl Node {
     }
 
     async fn known_agents(&self) -> Result<BTreeMap<NodeId, KnownAgent>, ApiError> {
+        // Each source refines the one before: gossiped records, then peers, then fleet members.
         let (mut known, mut after) = (BTreeMap::new(), None);
         loop {
             let records = self.gossip_records(after, RECORDS_PER_QUERY).await?;
@@ -101,6 +106,7 @@ impl Node {
                 known.insert(id, unconnected(id, Some(record)));
             }
         }
+
         let members = self.cached_members().await;
         let online: BTreeSet<_> =
             members.iter().filter(|(m, _)| m.online).map(|(m, _)| m.node_id).collect();
@@ -115,6 +121,7 @@ impl Node {
                 known.remove(&view.node_id);
                 continue;
             }
+
             let listed = unconnected(view.node_id, view.record.as_ref());
             let agent = KnownAgent {
                 peer: status.peer,
@@ -129,10 +136,12 @@ impl Node {
             };
             known.insert(view.node_id, agent);
         }
+
         for (member, record) in members.iter() {
             let listed = || unconnected(member.node_id, record.as_ref());
             add_membership(known.entry(member.node_id).or_insert_with(listed), member);
         }
+
         known.remove(&self.node_id());
         Ok(known)
     }

@@ -24,6 +24,7 @@ impl Node {
             return Err(ApiError::new(Code::Usage, "a stop cannot be cancelled")
                 .hint(format!("once the daemon has stopped: {HOMING} up")));
         }
+
         if request.stop {
             drain.stop(grace).await;
             self.shared.agent.failure().map_or(Ok(()), Err)?;
@@ -31,6 +32,7 @@ impl Node {
             status.changed = true;
             return Ok(status);
         }
+
         let changed = drain.set_by_hand(!request.cancel).await;
         if !request.cancel {
             tokio::select! {
@@ -38,6 +40,7 @@ impl Node {
                 () = self.shared.agent.ended() => {}
             }
         }
+
         let mut status = self.drain_status();
         status.changed = changed;
         Ok(status)

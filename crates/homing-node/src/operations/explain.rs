@@ -41,6 +41,8 @@ impl Node {
             Some(fleet) => Some(self.fleet(Some(fleet.as_str())).await?.ledger.name().clone()),
             None => None,
         };
+
+        // An agent that cannot be found is itself an explanation, unless the request is invalid.
         let ends = self.ends(&request, fleet.as_ref(), &service, &asked).await;
         let (from, targets, denials) = match ends {
             Ok(ends) => ends,
@@ -50,6 +52,8 @@ impl Node {
                 return Ok(Steps::unresolved(error.code, finding).finish());
             }
         };
+
+        // One target that works is enough. If none does, the likeliest one is explained.
         let mut first = None;
         for to in targets {
             let (from, service, request) = (from.clone(), service.clone(), asked.clone());

@@ -64,6 +64,7 @@ impl Node {
         if fleet.is_some() {
             tags.extend(fleets.iter().map(|only| fleet_tag(only.ledger.id())));
         }
+
         // Some hits are dropped below. A limit that is out of range is left for the registry to refuse.
         let may_drop = !fleets.is_empty() && (1..=HITS_MAX).contains(&limit);
         let body = json!({
@@ -71,6 +72,7 @@ impl Node {
             "protocols": search.protocols, "services": services, "timeout_ms": timeout_ms,
             "max_results": if may_drop { HITS_MAX } else { limit }, "federated": true,
         });
+
         let rosters = self.rosters(fleets).await?;
         let began = self.now().mono;
         let timeout = Duration::from_millis(timeout_ms.min(TIMEOUT_MAX_MS));
@@ -82,6 +84,7 @@ impl Node {
             own = self.own_index(&rosters).await?;
             &own.0
         };
+
         let searching = async {
             if self.shared.registry.is_none() {
                 index.fetch_cards(self.without_registry(&rosters, services), timeout).await;
@@ -93,14 +96,18 @@ impl Node {
         let mut found = found(&answer).ok_or_else(|| {
             ApiError::new(Code::Internal, "the search returned an unexpected result")
         })?;
+
         let elapsed_ms = self.now().mono.since(began).as_millis() as u64;
         found.asked.extend(unsearched(&answer, &rosters, services, elapsed_ms));
         let matching = matching?;
         tools::add_hits(&mut found.hits, &matching, index, &body, &rosters.members).await;
         found.asked.extend(tools::unsearched(&matching, elapsed_ms));
+
+        // The limit is applied last, so that hits that are dropped do not use it up.
         found.hits = self.present(found.hits, rosters.members).await?;
         found.hits.retain(|hit| fleet.is_none() || hit.fleet.is_some());
         found.hits.truncate(limit as usize);
+
         found.asked.extend(rosters.silent);
         found.partial = found.asked.iter().any(|asked| asked.state != "answered");
         Ok(found)
@@ -117,6 +124,8 @@ impl Node {
             } else {
                 (Vec::new(), true)
             };
+
+            // A fleet whose list may be incomplete is reported, which marks the result as partial.
             let view = fleet.clone();
             let is_known =
                 self.query(move |agent| roster::knows_presence(agent, &view, is_complete)).await?;
@@ -128,9 +137,11 @@ impl Node {
                     why: Some("no relay has listed all of its running members".to_owned()),
                 });
             }
+
             rosters.records.extend(entries.iter().filter_map(|entry| entry.record.clone()));
             lists.push((fleet, entries));
         }
+
         let now = self.now();
         let describe = move |agent: &homing_core::Agent| {
             let mut all = Members::default();

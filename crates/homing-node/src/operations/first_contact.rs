@@ -19,6 +19,7 @@ impl Node {
         let text = pasted::only::<Ticket>(text, TICKET_PREFIX)
             .or_else(|| pasted::only::<PointerKey>(text, CODE_PREFIX))
             .unwrap_or_else(|| spelling::peer_list(text).concat());
+
         // A code that has lost its end must not pass for a name, which anyone can claim.
         if text.starts_with(CODE_PREFIX) {
             let key = text.parse::<PointerKey>().map_err(|error| {
@@ -27,6 +28,8 @@ impl Node {
             })?;
             return self.shared.pointers.identify(key).await.map(Some);
         }
+
+        // A name can begin like a ticket, so the prefix alone does not make the text one.
         let is_name = text.len() <= NAME_BYTES_MAX || text.contains(['.', ':']);
         if is_name || !text.starts_with(TICKET_PREFIX) {
             return Ok(None);
@@ -37,6 +40,7 @@ impl Node {
                 .hint("copy it again; on the peer: homing info --ticket")
         })?;
         let PeerHint::Ticket { record, direct } = hint else { return Ok(None) };
+
         let public = &self.shared.pointers.servers.relays;
         let is_only_public = record.direct.is_empty()
             && !record.relays.is_empty()
@@ -49,6 +53,7 @@ impl Node {
             .why("this agent does not contact them unless it is told to")
             .hint(format!("{HOMING} restart --relay public")));
         }
+
         let peer = record.node_id();
         self.command("the ticket", Command::Lead(LeadCommand::Ticket { record, direct })).await?;
         Ok(Some(peer))

@@ -17,6 +17,7 @@ impl Node {
         let numbers = |agent: &homing_core::Agent| (agent.gossip_view(), agent.counters().clone());
         let (view, counters) = self.query(numbers).await?;
         let bytes = self.shared.transport.message_bytes();
+
         let stats = view.map_or_default(|view| view.stats);
         let of = |look: fn(&GossipView) -> usize| view.as_ref().map_or(0, look) as u64;
         Ok(GossipStats {

@@ -167,6 +167,7 @@ impl Node {
         let ephemeral = request.ephemeral || self.shared.config.ephemeral;
         let credential = Credential::parse(&request.token)?;
         self.limit_offer(credential.ledger().id(), request.offer.as_deref()).await?;
+
         let token = match credential {
             Credential::Token(token) => *token,
             Credential::Code(application) => {
@@ -189,16 +190,18 @@ impl Node {
                 }
             }
         };
+
         if let Ok(held) = self.fleet(Some(&token.ledger().id().to_string())).await {
             // The agent may have been readmitted while it was stopped.
-            let is_current = |f: &FleetView| match f.validity {
+            let is_current = |fleet: &FleetView| match fleet.validity {
                 Some(Err(FleetError::Removed { .. } | FleetError::Reassigned { .. })) => {
-                    f.synced > 0
+                    fleet.synced > 0
                 }
                 _ => true,
             };
             self.wait_for_fleet(held.ledger.id(), SYNC_TIMEOUT, &is_current).await?;
         }
+
         startup::join(&self.shared.agent, self.home(), &token, ephemeral)
             .await
             .map(ControlFlow::Continue)

@@ -51,27 +51,34 @@ impl Node {
         if request.all != request.names.is_empty() {
             return Err(ApiError::new(Code::Usage, "give either `names` or `all`"));
         }
+
+        // Every name is checked first, so that a mistake in one of them confirms nothing.
         let KeyStatus { mut statements, mut fleets, .. } = self.key_status().await?;
-        let names: Vec<_> = request.names.iter().map(|it| it.trim().to_ascii_lowercase()).collect();
+        let names: Vec<_> =
+            request.names.iter().map(|name| name.trim().to_ascii_lowercase()).collect();
         for name in &names {
-            let peers = statements.iter().filter(|it| means_peer(name, &it.peer)).count();
+            let peers =
+                statements.iter().filter(|statement| means_peer(name, &statement.peer)).count();
             expect_one(name, peers + fleets.iter().filter(|it| means_fleet(name, it)).count())?;
         }
         if !request.all {
             statements.retain(|it| names.iter().any(|name| means_peer(name, &it.peer)));
-            fleets.retain(|it| names.iter().any(|name| means_fleet(name, it)));
+            fleets.retain(|fleet| names.iter().any(|name| means_fleet(name, fleet)));
         }
+
         // An agent can be in only one fleet of a name, and the other may be a thief's.
         for WithheldMembership { fleet, .. } in &fleets {
             expect_one(fleet.as_str(), fleets.iter().filter(|it| it.fleet == *fleet).count())?;
         }
+
         let mut done = KeyConfirmation::default();
         for id in fleets.iter().filter_map(|fleet| fleet.id.parse().ok()) {
             done.changed |=
                 self.done("the fleet", Command::Fleet(FleetCommand::Reclaim(id))).await?.changed;
             self.fleet_monitor().refresh().await?;
         }
-        let peers = statements.iter().map(|it| it.peer.node_id).collect();
+
+        let peers = statements.iter().map(|statement| statement.peer.node_id).collect();
         done.changed |= self.done("the grant", Command::ConfirmStatements(peers)).await?.changed;
         (done.statements, done.fleets) = (statements, fleets);
         Ok(done)

@@ -128,6 +128,7 @@ impl Node {
             let entries = unlinked.into_iter().flat_map(|peer| agent.memberships(now, peer));
             entries.map(|entry| (entry.membership.fleet(), entry.membership.node_id())).collect()
         });
+
         let (mut open, mut idle): (BTreeSet<_>, _) = (memberships.await?, BTreeSet::new());
         let ask = async {
             while let Some(&(fleet, first)) = open.first() {
@@ -141,9 +142,11 @@ impl Node {
                         idle.insert(id);
                     }
                 }
+                // A member that the page lacks is given up, or the loop would ask for it for ever.
                 open.remove(&(fleet, first));
             }
         };
+
         let _ = tokio::time::timeout(PRESENCE_LOOKUP_MAX, ask).await;
         Ok(idle)
     }

@@ -38,16 +38,19 @@ impl Node {
         // Some clients write `null` for the members that they do not use.
         let has_other_body = text.is_some() || file.is_some();
         let json = json.filter(|json| !(has_other_body && json.to_value().is_null()));
+
         let lifetime = lifetime_ms.map_or(LIFETIME, Duration::from_millis);
         if lifetime.is_zero() || lifetime > LIFETIME_MAX {
             let message = "the expiry must be greater than zero and at most 30 days";
             return Err(ApiError::new(Code::Usage, message));
         }
+
         let tag = tag_ref(&peer)?;
         if tag.is_none() {
             // A mistake in the name is reported before a large file is hashed.
             peer_ref(&peer)?;
         }
+
         let (kind, body, source) = match (text, json, file) {
             (Some(text), None, None) => {
                 (MessageKind::Text, self.checked_body(text, Secrets::for_one_peer).await?, None)
@@ -67,6 +70,8 @@ impl Node {
                     .why("exactly one of them must be given"));
             }
         };
+
+        // The recipient is chosen within the call, so that a failure to find one is recorded.
         let has_tag = tag.is_some();
         let sending = async {
             let reference = match &tag {
@@ -83,6 +88,7 @@ impl Node {
             .recording_failure(CallKind::Message, &peer, &service, sending)
             .await?;
         expect_answer!(Answer::Sent { peer, id } = answer);
+
         if has_tag {
             self.shared.message_state.sent_to_tag.notify_one();
         }
@@ -139,10 +145,13 @@ impl Node {
             waiting.or_else(|| Some((failed()?.clone(), OutgoingState::Waiting, None)))
         };
         let held = self.query(held).await?;
+
+        // The answer must not report a state that a crash could undo.
         self.shared.agent.saved(Subject::Messages).await?;
         if let Some((message, state, obstacle)) = held {
             return self.outbox_entry(&message, state, obstacle).await;
         }
+
         let outcome = self.shared.message_state.outcome(id).ok_or_else(|| {
             ApiError::new(Code::NotFound, format!("message {id} is not in the outbox"))
                 .why("its outcome is no longer recorded, or this agent never sent it")
@@ -183,10 +192,12 @@ impl Node {
             OutgoingState::Fetching => (DeliveryState::Fetching, None),
             OutgoingState::NoSpace => (DeliveryState::Refused, Some("disk_full")),
         };
+
         let (state, why, size_bytes) = match &message.placement {
             Placement::Failed { why, bytes } => (DeliveryState::Failed, Some(why.as_str()), *bytes),
             _ => (state, why, parcel.summary().bytes),
         };
+
         Ok(OutboxMessage {
             schema: Schema::new(),
             id: parcel.id,
@@ -339,11 +350,14 @@ impl Node {
     pub(crate) async fn inbox_message(&self, message: Incoming) -> Result<InboxMessage, ApiError> {
         let Incoming { from, parcel, received, file, .. } = message;
         let missed = parcel.missed();
+
         let text = String::from_utf8(parcel.body.clone()).ok().filter(|_| missed.is_none());
         let json = text.as_deref().filter(|_| parcel.kind == MessageKind::Json);
         let json = json.and_then(|text| text.parse().ok());
+
         let is_file = parcel.kind == MessageKind::File;
         let offer = file_offer(&parcel.body).filter(|_| is_file);
+
         Ok(InboxMessage {
             schema: Schema::new(),
             id: parcel.id,

@@ -19,15 +19,18 @@ impl Node {
     pub async fn metrics(&self) -> Result<String, ApiError> {
         let now = self.shared.clock.now();
         self.check_key().await?;
+
         // Calls are counted when they are written.
         self.shared.calls.flush().await;
         let (counters, peers) =
             self.query(move |agent| (agent.counters().clone(), agent.peers(now))).await?;
+
         let mut text = Text { prefix: "homing_", ..Text::default() };
         text.head("build_info", "gauge", "Program version.");
         text.sample("build_info", &[("version", VERSION)], 1);
         let uptime = now.wall.since(self.shared.started).as_secs();
         text.gauge("uptime_seconds", "Time since the daemon started.", uptime);
+
         self.agent_metrics(&mut text, &counters, &peers);
         self.health_metrics(&mut text);
         trust_metrics(&mut text, &peers);
@@ -44,6 +47,7 @@ impl Node {
         self.tun_metrics(&mut text);
         self.anchor_metrics(&mut text, now);
         process_metrics(&mut text);
+
         Ok(text.written)
     }
 
@@ -108,9 +112,10 @@ impl Node {
     }
 
     fn agent_metrics(&self, text: &mut Text, c: &Counters, peers: &[PeerView]) {
-        let trusted = peers.iter().filter(|p| p.trust.relation.is_trusted()).count();
-        let links: usize = peers.iter().map(|p| p.links.len()).sum();
+        let trusted = peers.iter().filter(|peer| peer.trust.relation.is_trusted()).count();
+        let links: usize = peers.iter().map(|peer| peer.links.len()).sum();
         let facts = self.shared.transport.facts();
+
         text.gauge(
             "online",
             "1 when a relay is connected, or none is configured.",
@@ -119,6 +124,7 @@ impl Node {
         text.gauge("peers", "Peers with a trust relationship or link.", peers.len());
         text.gauge("peers_trusted", "Peers with mutual trust.", trusted);
         text.gauge("links", "Open authenticated links.", links);
+
         text.by("messages_received_total", "Mesh messages.", "kind", &c.messages_in);
         text.by("messages_sent_total", "Mesh messages.", "kind", &c.messages_out);
         let bytes = self.shared.transport.message_bytes();
@@ -126,20 +132,24 @@ impl Node {
         text.by("message_bytes_sent_total", "Total size in bytes.", "kind", &bytes.sent);
         text.by("records_refused_total", "Agent records rejected.", "reason", &c.records_refused);
         text.by("links_closed_total", "Links closed locally.", "reason", &c.links_closed);
-        let p = &c.ports;
-        text.counter("port_predictions_total", "Port prediction attempts.", p.attempts);
-        text.counter("port_predictions_found_total", "Successful port predictions.", p.found);
-        text.counter("port_predictions_declined_total", "Offers declined.", p.declined);
+
+        let ports = &c.ports;
+        text.counter("port_predictions_total", "Port prediction attempts.", ports.attempts);
+        text.counter("port_predictions_found_total", "Successful port predictions.", ports.found);
+        text.counter("port_predictions_declined_total", "Offers declined.", ports.declined);
+
         text.counter("links_proven_total", "Links authenticated.", c.links_proven);
         text.counter("links_dead_total", "Links that timed out.", c.links_dead);
         text.counter("dials_total", "Attempts to connect.", c.dials);
         text.counter("dials_failed_total", "Failed connection attempts.", c.dials_failed);
+
         let shed = c.messages_shed + c.mail_shed + c.references_shed;
         text.counter("messages_shed_total", "Messages dropped by rate limits.", shed);
         let (accepted, refused) = (c.statements_accepted, c.statements_refused);
         text.counter("statements_accepted_total", "Trust statements accepted.", accepted);
         text.counter("statements_refused_total", "Trust statements refused.", refused);
         text.counter("asks_answered_total", "Lookups answered for peers.", c.asks_answered);
+
         let store = &self.shared.store_counts;
         text.counter("store_batches_total", "Durable transactions.", store.batches());
         text.counter("store_writes_total", "Writes to the store.", store.writes());
@@ -189,26 +199,28 @@ impl Node {
         let bytes = self.shared.transport.message_bytes();
         let of_dht =
             |by_kind: &BTreeMap<&'static str, u64>| by_kind.get("dht").copied().unwrap_or(0);
-        let s = view.map_or_default(|v| v.stats);
+        let stats = view.map_or_default(|v| v.stats);
         let lookups = self.shared.dht_lookups.load(Ordering::Relaxed);
+
         let counters: [(&str, &str, u64); 16] = [
             ("messages_received_total", "DHT messages.", of_dht(&c.messages_in)),
             ("messages_sent_total", "DHT messages.", of_dht(&c.messages_out)),
             ("bytes_received_total", "Total size in bytes.", of_dht(&bytes.received)),
             ("bytes_sent_total", "Total size in bytes.", of_dht(&bytes.sent)),
-            ("requests_total", "Requests sent.", s.requests),
-            ("timeouts_total", "Requests not answered in time.", s.timeouts),
-            ("exchanges_total", "Leafset exchanges begun.", s.exchanges),
-            ("evicted_total", "Unresponsive contacts evicted.", s.evicted),
-            ("replaced_total", "Contacts replaced by faster ones.", s.replaced),
-            ("region_queries_total", "Region queries for crowded keys.", s.regions),
-            ("unsolicited_total", "Unsolicited responses.", s.unsolicited),
-            ("unverified_total", "Values that did not verify.", s.unverified),
-            ("shed_total", "Messages over a rate limit or quota.", s.shed + c.dht_shed),
+            ("requests_total", "Requests sent.", stats.requests),
+            ("timeouts_total", "Requests not answered in time.", stats.timeouts),
+            ("exchanges_total", "Leafset exchanges begun.", stats.exchanges),
+            ("evicted_total", "Unresponsive contacts evicted.", stats.evicted),
+            ("replaced_total", "Contacts replaced by faster ones.", stats.replaced),
+            ("region_queries_total", "Region queries for crowded keys.", stats.regions),
+            ("unsolicited_total", "Unsolicited responses.", stats.unsolicited),
+            ("unverified_total", "Values that did not verify.", stats.unverified),
+            ("shed_total", "Messages over a rate limit or quota.", stats.shed + c.dht_shed),
             ("ignored_total", "Messages ignored while the DHT is off.", c.dht_ignored),
             ("undelivered_total", "Undeliverable messages.", c.dht_undelivered),
             ("lookups_total", "Lookups started by the local user.", lookups),
         ];
+
         for (name, about, value) in counters {
             text.counter(&format!("dht_{name}"), about, value);
         }
@@ -216,21 +228,23 @@ impl Node {
 
     /// Writes the gossip metrics, which are zero when gossip is disabled.
     async fn gossip_metrics(&self, text: &mut Text) -> Result<(), ApiError> {
-        let s = self.gossip_stats().await?;
-        let (records, rounds, traffic) = (s.records, s.reconciliations, s.traffic);
-        let changed = s.changed.map_or(0.0, |at| at.0.0 as f64 / 1_000.0);
+        let stats = self.gossip_stats().await?;
+        let (records, rounds, traffic) = (stats.records, stats.reconciliations, stats.traffic);
+
+        let changed = stats.changed.map_or(0.0, |at| at.0.0 as f64 / 1_000.0);
         let gauges: [(&str, &str, f64); 7] = [
-            ("enabled", "1 if enabled.", f64::from(u8::from(s.enabled))),
-            ("peers", "Peers that gossip with this node.", s.peers as f64),
-            ("peers_eager", "Peers that receive eager pushes.", s.peers_eager as f64),
-            ("entries", "Records held.", s.entries as f64),
-            ("entries_bytes", "Total size of the stored records.", s.entries_bytes as f64),
-            ("depth", "Bits in the ID prefix of kept records.", f64::from(s.depth_bits)),
+            ("enabled", "1 if enabled.", f64::from(u8::from(stats.enabled))),
+            ("peers", "Peers that gossip with this node.", stats.peers as f64),
+            ("peers_eager", "Peers that receive eager pushes.", stats.peers_eager as f64),
+            ("entries", "Records held.", stats.entries as f64),
+            ("entries_bytes", "Total size of the stored records.", stats.entries_bytes as f64),
+            ("depth", "Bits in the ID prefix of kept records.", f64::from(stats.depth_bits)),
             ("changed_timestamp_seconds", "Time of the last change; 0 if none.", changed),
         ];
         for (name, about, value) in gauges {
             text.gauge(&format!("gossip_{name}"), about, value);
         }
+
         let counters: [(&str, &str, u64); 17] = [
             ("pushed_total", "Records pushed.", records.pushed),
             ("resent_total", "Records retransmitted.", records.resent),
@@ -253,6 +267,7 @@ impl Node {
         for (name, about, value) in counters {
             text.counter(&format!("gossip_{name}"), about, value);
         }
+
         Ok(())
     }
 

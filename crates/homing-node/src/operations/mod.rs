@@ -68,6 +68,7 @@ fn offered(statement: &SignedStatement) -> Option<Vec<Service>> {
 fn trust_facts(trust: &TrustView) -> TrustFacts {
     let is_consent =
         |s: &&SignedStatement| matches!(s.kind, StatementKind::Request | StatementKind::Grant);
+
     // One side's consent alone allows nothing. After the other's reset it still limits the policy.
     let counts =
         trust.state == TrustState::Mutual && trust.ours.is_some() && trust.theirs.is_some();
@@ -81,10 +82,12 @@ fn trust_facts(trust: &TrustView) -> TrustFacts {
             _ => Some(Vec::new()),
         }
     };
+
     let ends = [&trust.ours, &trust.theirs];
     // An unconfirmed consent has been void since it was signed again.
     let end = |s: &SignedStatement| s.unconfirmed().map_or(s.expires, |_| Some(s.issued));
     let expires = ends.iter().filter_map(|s| end(s.as_ref().filter(is_consent)?)).min();
+
     TrustFacts {
         state: state_of(trust.state),
         // A peer that has reset can put our full grant back in force by itself.
@@ -100,9 +103,11 @@ fn status_of(shared: &Shared, peer: &PeerView, now: Now, idle: bool) -> PeerStat
     let reason = reason(shared, peer, now, idle);
     let path = explained(best.path, reason.clone());
     let presence = Presence::of(Some(&path), idle, state_of(peer.trust.effective_state()));
+
     let (streams, received_bytes, sent_bytes) = shared.streams.traffic(peer.node_id);
     let record = peer.record.as_ref();
     let heard = best.link.map(|_| now.wall);
+
     PeerStatus {
         peer: summary_of(peer),
         path,
@@ -150,11 +155,13 @@ fn reason(shared: &Shared, peer: &PeerView, now: Now, idle: bool) -> Option<Reas
 fn reason_if_asked(shared: &Shared, peer: &PeerView, now: Now, idle: bool) -> Option<Reason> {
     let best = paths::best(peer, &shared.transport);
     let label = summary_of(peer).label();
+
     // A link can outlive trust, for example because the DHT uses it.
     let ended = || problem::ended_trust(&label, peer.trust.state);
     if let Some(error) = problem::keys::of_peer(&label, peer).or_else(ended) {
         return Some(Reason { code: error.code.as_str(), text: error.message, hint: error.hint });
     }
+
     match best.path.kind {
         PathKind::Direct => None,
         PathKind::Offline if idle => {
@@ -176,7 +183,8 @@ fn reason_if_asked(shared: &Shared, peer: &PeerView, now: Now, idle: bool) -> Op
                 let (why, hint) = problem::namesake_advice(name, namesake);
                 (reason.text, reason.hint) = (format!("{}; {why}", reason.text), Some(hint));
             } else if shared.transport.relays().is_empty() {
-                let has_relay = peer.record.as_ref().is_some_and(|it| !it.relays.is_empty());
+                let has_relay =
+                    peer.record.as_ref().is_some_and(|record| !record.relays.is_empty());
                 reason.hint = Some(match has_relay {
                     true => format!("see if its relay is down: {HOMING} explain {label}/SERVICE"),
                     false => problem::reintroduce(reason.hint.as_deref()),

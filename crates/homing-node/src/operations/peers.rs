@@ -31,8 +31,10 @@ const TIMEOUT_MAX: Duration = Duration::from_secs(60);
 impl Node {
     /// Returns the peers of this agent, or one of them, or the members that have a tag.
     pub async fn status(&self, peer: Option<&str>) -> Result<Status, ApiError> {
+        // These update what is reported below, so they come first.
         self.fleet_monitor().refresh().await?;
         self.shared.content.find_full_keepers().await;
+
         let views = match peer {
             Some(peer) => self.views_of(peer).await?,
             None => self.views().await?,
@@ -44,6 +46,7 @@ impl Node {
                 (agent.dht_view(now).map_or_default(ids), agent.own_record().cloned())
             })
             .await?;
+
         let status = |view: &PeerView| PeerStatus {
             dht: in_table.contains(&view.node_id),
             ..status_of(shared, view, now, idle.contains(&view.node_id))
@@ -139,6 +142,7 @@ impl Node {
         self.query(move |agent| {
             let id = agent.resolve_locally(now, &reference).ok()?;
             let membership = agent.fleet_state().place_of(now, id)?;
+
             Some(Resolution {
                 schema: Schema::new(),
                 peer: summary(agent, id, now),
@@ -168,10 +172,12 @@ impl Node {
         let mut peer = self.summary(record.node_id()).await?;
         peer.name = peer.name.or_else(|| record.name.clone());
         let answered_by = self.maybe_summary(resolved.from).await?;
+
         let spent = resolved.spent.iter().map(|(layer, elapsed)| LayerTime {
             layer: layer_name(*layer).to_owned(),
             elapsed_ms: millis(*elapsed),
         });
+
         Ok(Resolution {
             schema: Schema::new(),
             peer,

@@ -121,6 +121,7 @@ impl Node {
         let content = &self.shared.content;
         let name = reference_name(&request.name)?;
         check_lifetime(&request)?;
+
         let named = self.new_keepers(&name, &request).await?;
         self.inherit_before_publishing(&name, named.as_ref()).await?;
         let inherited = self.inherited_keepers(&name, &request).await?;
@@ -128,11 +129,13 @@ impl Node {
         let new_keepers = named.or(inherited);
         let keepers = new_keepers.clone().or_else(|| content.keepers_of(name.as_str()));
         let keepers = keepers.filter(|keepers| !keepers.names.is_empty());
+
         if request.wait && keepers.is_none() {
             return Err(ApiError::new(Code::Usage, format!("{name} has no keepers to wait for"))
                 .hint("name them, such as --keepers tag:store"));
         }
         let waits = keepers.is_some() && !request.no_wait;
+
         let mut chosen = None;
         let mut agents = None;
         if let Some(keepers) = &new_keepers {
@@ -140,11 +143,17 @@ impl Node {
             // The core asks these to keep the record.
             agents = Some(content.agents_among(keepers).await?);
         }
+
+        // Copy before signing, so that the name never leads to content that only we have.
         let (value, draft) = self.value_of(&name, &request, meters).await?;
-        if let (Some(keepers), Some(cid), true) = (&keepers, content_in(&value), waits) {
+        if waits
+            && let Some(keepers) = &keepers
+            && let Some(cid) = content_in(&value)
+        {
             let copied = content.copy_ahead(name.as_str(), cid, keepers, &meters.copying).await;
             chosen = Some(copied.map_err(|error| not_published(&name, error))?);
         }
+
         let command = ReferenceCommand::Publish {
             name: name.clone(),
             value,
@@ -168,6 +177,7 @@ impl Node {
             Ok::<_, ApiError>(view)
         });
         let view = view.await??;
+
         if waits {
             self.until_logged(&view, signed_after).await?;
             let logs = tokio::time::timeout(LOG_KEEPER_WAIT, self.shared.history.flush(false));
@@ -177,6 +187,7 @@ impl Node {
             let _ = tokio::time::timeout(NAMING_WAIT, content.await_copies(&view, &meters.copying))
                 .await;
         }
+
         self.reference_of(&view).await
     }
 
@@ -197,6 +208,7 @@ impl Node {
             Some(name) => vec![name.to_owned()],
             None => content.legacy_names(&predecessors).await,
         };
+
         let mut references = Vec::new();
         for name in names {
             // An earlier host with this agent's own key may have saved a later version.
@@ -207,6 +219,7 @@ impl Node {
             {
                 continue;
             }
+
             match content.legacy(&predecessors, &name).await {
                 Some(legacy) => references.push(self.adopt(&name, &legacy).await?),
                 None if wanted.is_some() => {
@@ -218,6 +231,7 @@ impl Node {
                 None => {}
             }
         }
+
         Ok(ReferenceList { schema: Schema::new(), references })
     }
 
@@ -329,16 +343,19 @@ impl Node {
                 ));
             }
         };
-        let mut value = content_path(&text).map_err(|e| {
-            ApiError::new(Code::Usage, e.to_string()).hint(format!(
+
+        let mut value = content_path(&text).map_err(|error| {
+            ApiError::new(Code::Usage, error.to_string()).hint(format!(
                 "publish a CID or a path; for a file or folder, use: {HOMING} publish {name} --file PATH"
             ))
         })?;
+
         if name.as_str() == SETTING_NAME && Mode::from_setting(&value).is_none() {
             return Err(ApiError::new(Code::Usage, format!("{value} is not a valid DHT mode"))
                 .why(format!("{SETTING_NAME} sets the mode when dht.network_key is this agent"))
                 .hint("use /homing/dht/kademlia or /homing/dht/cluster/64"));
         }
+
         // The slash marks a folder, so that no reader takes the manifest for the file.
         if let Some(cid) = content_in(&value)
             && content.is_folder(cid).await

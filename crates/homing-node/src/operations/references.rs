@@ -165,6 +165,8 @@ impl Node {
         else {
             return Err(refused("it has no binding to an owner".into()));
         };
+
+        // The offer does not fail if a newer version is known, so look at what the core has kept.
         let key = ReferenceKey::Bound { owner, name: name.clone() };
         let changed = self.offer_reference(reference.clone()).await?;
         let wanted = key.clone();
@@ -176,6 +178,7 @@ impl Node {
                 ),
             ));
         }
+
         if owner != self.node_id() {
             let command = ReferenceCommand::Keep { key, keep: true };
             self.command("the reference", Command::Reference(command)).await?;
@@ -268,6 +271,7 @@ impl Node {
         let (timeout, text) = (within(request.timeout_ms)?, request.reference.trim().to_owned());
         let key = self.reference_key(&text).await?;
         let found = self.certain_reference(&text, key, timeout).await?;
+
         let (record, bound) = (&found.reference.record, found.reference.owner());
         let name = bound.map(|(_, name)| name.to_string());
         let owner = self.maybe_summary(bound.map(|(owner, _)| owner)).await?;
@@ -394,6 +398,8 @@ impl Node {
         if let Ok(name) = text.parse::<IpnsName>() {
             return Ok(ReferenceKey::Ipns(name));
         }
+
+        // One of this agent's own names comes first. After a move, only its keepers may know it.
         let own = text.parse::<ReferenceName>().ok();
         let own_key = |name| ReferenceKey::Bound { owner: self.node_id(), name };
         if let Some(key) = own.clone().map(own_key) {
@@ -404,6 +410,7 @@ impl Node {
                 return Ok(key);
             }
         }
+
         let unknown = match text.split_once('/') {
             Some((owner, name)) => {
                 let name = reference_name(name)?;
@@ -427,6 +434,7 @@ impl Node {
             None => ApiError::new(Code::NotFound, format!("this agent has no reference {text}"))
                 .hint("for another agent's reference, use AGENT/NAME or its IPNS name (k51…)"),
         };
+
         // This agent's own names can have slashes too.
         let Some(name) = own else { return Err(unknown) };
         if self.has_reference(&name).await? { Ok(own_key(name)) } else { Err(unknown) }
@@ -459,6 +467,7 @@ impl Node {
             }
             ReferenceKey::Ipns(_) => (None, None),
         };
+
         let mut keepers = Vec::new();
         for copy in self.shared.content.copies_of(view) {
             let holds_until =
@@ -468,11 +477,13 @@ impl Node {
                 self.query(move |agent| agent.access(now, id).relation().is_trusted()).await?;
             keepers.push(Keeper { peer: self.summary(id).await?, holds_until, trusted });
         }
+
         let shown = match (&owner, &name) {
             (Some(_), Some(name)) if view.own => name.clone(),
             (Some(owner), Some(name)) => format!("{}/{name}", owner.label()),
             _ => view.key.to_string(),
         };
+
         let record = view.reference.as_ref().map(|r| &r.record);
         let content = record.and_then(|record| content_in(&record.value_text()));
         let has_copy = keepers.iter().any(|keeper| keeper.holds_until.is_some());
@@ -488,6 +499,7 @@ impl Node {
             }
             (state, _) => state,
         };
+
         let remaining =
             if view.is_lasting() { NEVER.since(now.wall) } else { view.remaining(now.wall) };
         Ok(ApiReference {
@@ -523,6 +535,7 @@ impl Node {
                     keep: true,
                     apply: Default::default(),
                 };
+                // An invalid entry would never succeed, so only the other failures are tried again.
                 match self.keep_reference(&request).await {
                     Ok(_) => {}
                     Err(error) if error.code == Code::Usage => {
@@ -535,6 +548,7 @@ impl Node {
                 }
             }
             open = left;
+
             tokio::select! {
                 () = self.shared.agent.ended() => return,
                 () = tokio::time::sleep(KEEP_RETRY) => {}

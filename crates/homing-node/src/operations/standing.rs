@@ -42,9 +42,12 @@ impl Node {
             let _ = self.identify(what).await;
             return Ok(());
         };
+
+        // The member may not be known here yet, so its fleet is asked first.
         self.shared.agent.ask_fleets(&reference).await?;
         let now = self.now();
         let claim = self.query(move |agent| {
+            // An alias is the user's own choice, so it is never ambiguous.
             if agent.aliases().iter().any(|(alias, _)| *alias == name) {
                 return None;
             }
@@ -55,6 +58,7 @@ impl Node {
                 .map(|view| view.node_id)
                 .find_map(|peer| Some((peer, agent.namesake(now, peer)?)))
         });
+
         let Some((peer, Namesake { name, fleet, holder })) = claim.await? else { return Ok(()) };
         let id = peer.fmt_short();
         Err(ApiError::new(Code::AmbiguousName, format!("{id} asks for trust under the name of a member"))
@@ -76,6 +80,7 @@ pub(super) fn standing(agent: &Agent, now: Now, view: &PeerView) -> Option<Fleet
             Some(_) => access.defers(statement).then_some(GrantEffect::WithinPolicy),
         }
     };
+
     let mut standing = FleetStanding {
         member_of: access.shared_fleets(),
         ours: effect(&view.trust.ours),
@@ -90,11 +95,13 @@ pub(super) fn standing(agent: &Agent, now: Now, view: &PeerView) -> Option<Fleet
     };
     standing.ours_exceeds_policy = access.ours_exceeds_policy();
     standing.theirs_exceeds_policy = access.theirs_exceeds_policy();
+
     if let Some(Namesake { name, fleet, holder }) = agent.namesake(now, view.node_id) {
         standing.warnings.push(words::name_claimed(&name, &fleet, holder));
         standing.name_holder = Some(NameHolder::new(fleet, holder));
     }
     standing.warnings.extend(remembered_for_another(agent, now, view));
+
     if standing.ours == Some(GrantEffect::WithinPolicy) {
         let denied = access.denied_by_policy().join(", ");
         if !denied.is_empty() {
@@ -111,6 +118,7 @@ pub(super) fn standing(agent: &Agent, now: Now, view: &PeerView) -> Option<Fleet
             standing.warnings.push(format!("the fleet's policy denies this agent {denied} there"));
         }
     }
+
     let effects = [standing.ours, standing.theirs];
     if standing.member_of.is_empty() {
         if let Some((fleet, error)) = access.former_fleet() {
@@ -121,6 +129,7 @@ pub(super) fn standing(agent: &Agent, now: Now, view: &PeerView) -> Option<Fleet
             standing.warnings.push(text.to_owned());
         }
     }
+
     let defers = effects.into_iter().flatten().any(|effect| effect != GrantEffect::BeyondPolicy);
     (defers || !standing.member_of.is_empty() || !standing.warnings.is_empty()).then_some(standing)
 }

@@ -41,6 +41,7 @@ impl Node {
                 format!("to open nothing of this agent: {HOMING} handshake PEER --offer none"),
             ));
         }
+
         let contact = self.first_contact(&peer).await?;
         let peer = contact.map_or(peer, |id| id.to_string());
         let lifetime = lifetime_s.map(Duration::from_secs).or(self.default_lifetime(&peer).await);
@@ -49,6 +50,7 @@ impl Node {
         let command = offering(request.offer, command)?;
         let command = limited_to(request.limits.as_deref(), command);
         let command = beyond_policy_if(request.beyond_policy, command);
+
         let is_public = self.query(Agent::pointer_key).await?.is_some();
         let mut change = match self.change_trust(&peer, command, &request.apply).await {
             Err(error) if is_public && error.code == Code::NotFound => Err(error.hint(format!(
@@ -57,7 +59,11 @@ impl Node {
             ))),
             other => other,
         }?;
-        if let Some(peer) = contact.filter(|_| !change.delivered && !request.apply.dry_run) {
+
+        if let Some(peer) = contact
+            && !change.delivered
+            && !request.apply.dry_run
+        {
             let deadline = self.now().mono.after(FIRST_CONTACT_WAIT);
             while !change.delivered && self.now().mono < deadline {
                 tokio::time::sleep(TRUST_POLL).await;
@@ -75,19 +81,23 @@ impl Node {
     pub async fn approve(&self, request: ApproveRequest) -> Result<TrustChange, ApiError> {
         let ApproveRequest { peer, services, lifetime_s, .. } = request;
         self.check_lifetime(lifetime_s)?;
+
         let services = with_limited(services, request.limits.as_deref());
         let none = services.clone().filter(|list| has_none(Some(list.as_slice())));
         self.check_requester(&peer).await?;
+
         let trust = self.view(&peer).await.ok().map(|view| view.trust);
         let state = trust.as_ref().map(|trust| trust.state);
         // Changing the expiry, requirement or limits must not also grant a request for more access.
         let is_change = state == Some(TrustState::Mutual)
             && (lifetime_s.is_some() || request.require.is_some() || request.limits.is_some());
+
         // The configured lifetime must not give a request longer than it was shown with.
         let end = trust.and_then(|trust| trust.request()?.expires);
         let left = end.map_or(Duration::MAX, |end| end.since(self.now().wall));
         let configured = self.default_lifetime(&peer).await.map(|lifetime| lifetime.min(left));
         let lifetime = lifetime_s.map(Duration::from_secs).or(configured);
+
         let mut command = match request.require {
             None => Command::Approve { peer: peer_ref(&peer)?, services, lifetime },
             Some(text) => {
@@ -101,6 +111,7 @@ impl Node {
         }
         let command = limited_to(request.limits.as_deref(), command);
         let command = beyond_policy_if(request.beyond_policy, command);
+
         self.change_trust(&peer, command, &request.apply).await
     }
 

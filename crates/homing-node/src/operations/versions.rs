@@ -197,6 +197,8 @@ impl Node {
         };
         let (content, me) = (&self.shared.content, self.node_id());
         let Some(reference) = &view.reference else { return Ok(()) };
+
+        // The lock is held to the end, so that two callers do not log the same lost versions.
         let mut inherited = inherited.lock().await;
         let began_here = |first: &Version| first.previous.is_none() && !is_inherited(first);
         if view.history.first().is_some_and(began_here) {
@@ -205,18 +207,24 @@ impl Node {
         if inherited.get(name).is_some_and(|is_whole| *is_whole || !again) {
             return Ok(());
         }
+
         let has_logs = self.shared.history.recalled().await.is_ok();
         let latest = update_of(reference, self.now().wall);
         let (ipns, sequence) = (latest.name.clone(), latest.sequence);
         if content.with_index(move |index| index.has_earlier(&ipns, sequence)).await? {
             return Ok(());
         }
+
+        // Without a fleet to find keepers in, any trusted peer that is linked may be one.
         if !content.has_fleet().await {
-            let peers = self.trust_list().await?.entries.into_iter().map(|it| it.peer.node_id);
+            let peers =
+                self.trust_list().await?.entries.into_iter().map(|entry| entry.peer.node_id);
             keepers.extend(self.linked_among(peers.collect()).await?);
         }
         let testimony = content.ask_for_versions(me, name, keepers).await;
-        let (names, key) = (content.ipns_names(name).await?, self.query(|it| it.key()).await?);
+
+        let (names, key) =
+            (content.ipns_names(name).await?, self.query(|agent| agent.key()).await?);
         let epoch = |it: Option<&Certificate>| it.map_or_default(Certificate::epoch);
         let mut entries: Vec<_> = testimony.entries.into_values().collect();
         entries.retain(|entry| {
@@ -226,10 +234,12 @@ impl Node {
         if !entries.is_empty() {
             content.keep_versions(me, name, entries).await?;
         }
+
         if has_logs {
             let is_unlogged = view.history.last().is_some_and(is_inherited);
             self.log_lost_versions(name, is_unlogged.then_some(latest)).await?;
         }
+
         inherited.insert(name.clone(), has_logs && testimony.is_whole && testimony.is_answered);
         Ok(())
     }

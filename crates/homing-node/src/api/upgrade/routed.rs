@@ -54,15 +54,19 @@ async fn serve(
     if let Some(stream) = &stream {
         stream.allow_lanes();
     }
+
     let Ok((local, unsent, control)) = sockets(switch).await else {
         node.shared.streams.abort(id, ResetCause::Aborted);
         return Ok(());
     };
+
+    // A client that has passed no socket has no control connection to watch.
     let mut serving = server.serve(stream, local, unsent);
     let Some(mut control) = control else {
         let Some(plain) = serving.await? else { return Ok(()) };
         return plain.stream.carry_over(plain.local, plain.unsent).await;
     };
+
     let plain = tokio::select! {
         biased;
         served = &mut serving => served?,
@@ -72,6 +76,7 @@ async fn serve(
             return Ok(());
         }
     };
+
     if let Some(plain) = plain {
         return carry_for(control, plain, node).await;
     }

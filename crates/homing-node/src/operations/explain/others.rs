@@ -24,6 +24,7 @@ impl Node {
         });
         let (verdicts, former) = read.await?;
         let fleets: Vec<Name> = verdicts.iter().map(|(fleet, _)| fleet.clone()).collect();
+
         // One fleet that allows the request is enough.
         let best = verdicts
             .into_iter()
@@ -42,6 +43,7 @@ impl Node {
             return Ok(());
         };
         steps.set(Step::Membership, both_members(&fleets));
+
         let (permit, requirement) = (verdict.permit(&fleet), verdict.requirement);
         let basis = Basis::Policy { fleet: fleet.clone(), reason: verdict.reason };
         let rule = case.rule(&permit, &basis).noting("a handshake between them is not known here");
@@ -51,6 +53,8 @@ impl Node {
         if !permit.is_open() {
             steps.amend(Step::Rule, |rule| rule.noting(EXPOSURE_UNKNOWN));
         }
+
+        // Evidence and readiness are known only to the two ends, so the hints send the user there.
         if let Some(requirement) = requirement {
             let detail = format!("the rule requires {requirement}, which the target checks");
             steps.set(Step::Evidence, Finding::unknown(detail).hint(case.command_on(&case.to)));

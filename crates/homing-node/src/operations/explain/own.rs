@@ -32,6 +32,7 @@ impl Node {
         });
         let (decision, outgoing, fleets, is_by_share) = read.await?;
         let Decision { relation, basis, permit, replaces_policy, .. } = decision;
+
         let is_local = peer == self.node_id();
         let rule = match &outgoing {
             Verdict::Deny(failure @ (Failure::Myself | Failure::OwnService { .. })) => {
@@ -40,6 +41,7 @@ impl Node {
             _ if is_by_share && fleets.is_empty() => case.rule_of_share(&permit, &basis),
             _ => case.rule(&permit, &basis),
         };
+
         let membership = match (relation, outgoing) {
             _ if is_local => Finding::ok("an agent needs none to call itself"),
             (Relation::Pairwise, _) if fleets.is_empty() && is_by_share => {
@@ -66,6 +68,8 @@ impl Node {
         if !steps.set(Step::Membership, membership) || !steps.set(Step::Rule, rule) {
             return Ok(());
         }
+
+        // The card service stands in for the real one, which must not be called.
         let Shared { agent, dialer, streams, exposures, .. } = &*self.shared;
         let card = dialer.open_card(peer).await;
         let mut failure = card.as_ref().err().cloned();
@@ -81,6 +85,8 @@ impl Node {
         } else {
             steps.set(Step::Path, self.working_path(other).await?);
         }
+
+        // Only the host knows whether the service is ready.
         if !is_caller {
             let example = case.request.example();
             let own =
@@ -145,10 +151,12 @@ fn set_readiness(case: &Case, permit: &Permit, state: Option<Readiness>, steps: 
         steps.set(Step::Rule, Finding::failed(detail).hint(case.command_on(to)));
         return;
     };
+
     if let Some(ruling) = &state.ruling {
         steps.amend(Step::Rule, |rule| case.ruled(rule, ruling));
     }
     steps.amend(Step::Rule, |rule| case.within_rates(rule, permit, &state.spent_rates));
+
     let evidence = match state.attested {
         Some(true) if state.requires_evidence => {
             Finding::ok(format!("{} has accepted the evidence of {}", to.label, from.label))
@@ -163,6 +171,7 @@ fn set_readiness(case: &Case, permit: &Permit, state: Option<Readiness>, steps: 
             .hint("it asks at the next call; explain again after that"),
     };
     steps.set_unless_failed(Step::Evidence, evidence);
+
     let offer = match state.offered {
         Some(false) => case.not_offered(),
         _ if state.draining => case.draining(),

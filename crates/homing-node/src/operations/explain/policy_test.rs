@@ -43,6 +43,8 @@ impl Node {
         let exposed = Some((self.node_id(), &ports[..]));
         let mut verdict = self.fleet_admin().test_fleet_policy(&test, exposed).await?;
         let request = Request(homing_fleet::example_of(&test)?);
+
+        // A grant between the two ends can override the rules, and this agent knows only its own.
         let (host, decision) = match self.role_in(test.clone()).await? {
             // A grant that replaces the policy in force would replace a draft too.
             Some(Role::End { host, decision }) if draft.is_none() || decision.replaces_policy => {
@@ -65,13 +67,16 @@ impl Node {
                 return Ok(verdict);
             }
         };
+
         let mut verdict = within_trust(verdict, &decision, &request);
         let permit = &decision.permit;
-        verdict.reason.extend(request.assumption(permit).map(|it| format!("; {it}")));
+        verdict.reason.extend(request.assumption(permit).map(|assumed| format!("; {assumed}")));
         let may_change = verdict.allowed || request.needs_host(permit);
         if !decision.is_permitted() || !may_change {
             return Ok(verdict);
         }
+
+        // The host has the last word, because only its permit knows the backend.
         let reply: Option<Ruling> = if host == self.node_id() {
             let permit = permit.clone().at(self.shared.streams.backend_of(service));
             Some(permit.predict(request.example()).into())
@@ -82,6 +87,7 @@ impl Node {
             let asking = Box::pin(self.ruling_of(host, service, &request));
             timeout(HOST_TIMEOUT, asking).await.ok().flatten()
         };
+
         match reply {
             Some(ruling) if ruling.allowed == verdict.allowed => {}
             Some(ruling) => {

@@ -172,6 +172,7 @@ impl Case {
             return Finding::unknown(format!("whether {what} is allowed depends on the request"))
                 .hint("add the --path at which the MCP server is called");
         }
+
         let (rule, from, to) = (&clause.rule, &self.from.label, &self.to.label);
         let is_stream_rule = clause == permit.for_stream();
         let why = match basis {
@@ -181,6 +182,7 @@ impl Case {
             Basis::Own => " (no rule limits this agent's calls to itself)".to_owned(),
             _ => String::new(),
         };
+
         if !clause.allows {
             let mut denied = Finding::failed(format!("{what} is denied by {rule}{why}"));
             if self.request.http().is_some_and(|(_, path)| plain_path(path).is_none()) {
@@ -199,6 +201,7 @@ impl Case {
                 _ => format!("on {to}, see and widen the grant: homing trust show {from}"),
             });
         }
+
         let rate = clause.rate.map_or_default(|rate| format!(", at up to {rate}"));
         let mut detail = format!("allowed by {rule}{rate}{why}");
         for other in self.request.meters(permit).into_iter().filter(|other| *other != clause) {

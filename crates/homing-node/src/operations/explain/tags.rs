@@ -76,6 +76,7 @@ impl Node {
         service: &Service,
         request: &Request,
     ) -> Result<(Vec<End>, Denials), ApiError> {
+        // A tag that is ambiguous for a real call is ambiguous here too.
         let has_several_fleets = self.shared.dialer.fleet_names.read().len() > 1;
         if has_several_fleets
             && let Err(error) = self.tagged(&tag.to_string(), Service::CARD).await
@@ -83,12 +84,14 @@ impl Node {
         {
             return Err(error);
         }
+
         let now = self.now();
         let own = self.own_decisions(service).await?;
         let paused = self.shared.dialer.paused_replicas();
         let is_own_call = caller == self.node_id();
         let is_offered = !service.is_reserved() && self.shared.streams.services().contains(service);
         let calls_itself = is_own_call && is_offered;
+
         let mut ranked = Vec::new();
         for fleet in self.query(move |agent| agent.fleets(now)).await? {
             if tag.fleet.as_ref().is_some_and(|name| name != fleet.ledger.name()) {
@@ -102,6 +105,8 @@ impl Node {
                 if id == caller && !calls_itself {
                     continue;
                 }
+
+                // This agent's own decision includes its grants, so it goes before the policy.
                 let permit = match (own.get(&(caller, id)), from) {
                     (Some(decision), _) => decision.permit.clone(),
                     (None, Some(from)) => {
@@ -111,10 +116,13 @@ impl Node {
                     }
                     (None, None) => Permit::whole(false, "no shared fleet"),
                 };
+
+                // `false` sorts first, so the member with the least serious obstacle leads.
                 let clause = request.clause(&permit);
                 let is_closed = !permit.for_stream().allows;
                 let is_denied = !clause.allows && !request.needs_host(&permit);
-                let is_listed = to.record.as_ref().is_some_and(|it| it.services.contains(service));
+                let is_listed =
+                    to.record.as_ref().is_some_and(|record| record.services.contains(service));
                 let is_paused = is_own_call && paused.contains(&(id, service.clone()));
                 let rank =
                     (is_closed, is_denied, !is_listed, to.presence.health(service), is_paused);
@@ -125,10 +133,13 @@ impl Node {
             return Err(ApiError::new(Code::NotFound, format!("no other member has {tag}"))
                 .hint(format!("see the members and their tags: {HOMING} fleet members")));
         }
+
         ranked.sort();
         // For a member of several fleets, one that allows the call is enough.
         let mut seen = BTreeSet::new();
         ranked.retain(|(_, _, id, _)| seen.insert(*id));
+
+        // Every denial is reported, although only the first few members are checked.
         let count = ranked.len();
         let mut ends = Vec::new();
         let mut denials = Denials::default();

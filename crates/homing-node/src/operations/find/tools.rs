@@ -50,6 +50,8 @@ pub(super) async fn add_hits(
     for tool in &list.tools {
         by_server.entry(&tool.server).or_default().push(tool);
     }
+
+    // The index applies the filters. It is asked once for all hosts with the same tags.
     let mut passed = BTreeMap::new();
     for server in &list.servers {
         let Some(tools) = by_server.get(server.server.as_str()) else { continue };
@@ -69,12 +71,15 @@ pub(super) async fn add_hits(
                 }
                 hits.extend(hit);
             }
+
             let Some(hit) = hits.iter_mut().find(|it| is_host(it)) else { continue };
-            let names = words::abridged(tools.iter().map(|it| it.name.clone()), TOOLS_SHOWN_MAX);
+            let names =
+                words::abridged(tools.iter().map(|tool| tool.name.clone()), TOOLS_SHOWN_MAX);
             hit.matched.push(format!("{} in tools of {}", names.join(", "), server.service));
             hit.score = hit.score.max(tools[0].score);
         }
     }
+
     if !list.tools.is_empty() {
         hits.sort_by(|a, b| b.score.total_cmp(&a.score));
     }
