@@ -245,6 +245,8 @@ impl<'a> Admin<'a> {
                 }
             }
         };
+
+        // A member that is missing from a partial list may still exist, so that is not `not_found`.
         if found.is_none() && self.is_incomplete(fleet) {
             return Err(problem::incomplete(&format!("whether fleet {fleet} has {text}")));
         }
@@ -252,6 +254,7 @@ impl<'a> Admin<'a> {
             return Err(problem::members_unknown(fleet, self.daemon.is_some())
                 .hint("retry when a relay answers; a full node ID always works"));
         }
+
         found.ok_or_else(|| {
             let error =
                 ApiError::new(Code::NotFound, format!("fleet {fleet} has no known member {text}"));

@@ -39,12 +39,14 @@ pub(crate) async fn run(dialer: Dialer, home: Home, relay_fleets: Vec<FleetId>) 
     let mut activity = dialer.fleet_activity.subscribe();
     let mut verifiers = Verifiers::new(&dialer);
     loop {
+        // This comes before the pass, so that news that arrives during it starts another.
         activity.mark_unchanged();
         let mut names = dialer.fleet_names.read().clone();
         names.retain(|name| keyring.key_file(name).exists());
         let mut all = authorities(&dialer, &keyring, &names).await;
         all.extend(wards::authorities(&dialer, &home, &relay_fleets).await);
         verifiers.update(all).await;
+
         // A fleet can give a relay its first rule at any time.
         let may_sign = !names.is_empty() || dialer.transport.own_relay().is_some();
         let mut problems = Vec::new();
@@ -57,14 +59,18 @@ pub(crate) async fn run(dialer: Dialer, home: Home, relay_fleets: Vec<FleetId>) 
                 problems.push(format!("{name}: {error}"));
             }
         }
+
         let has_failed = !problems.is_empty();
         dialer.health.set_all("fleet_confirmation_failed", problems.into_iter());
+
+        // A failure is tried again without waiting for news.
         let news = async {
             tokio::time::sleep(INTERVAL).await;
             if !has_failed {
                 let _ = activity.changed().await;
             }
         };
+
         // The monitor's updates cover new keys, and confirmations that fall due with time.
         tokio::select! {
             () = dialer.fleets_refreshed.notified() => {}
@@ -95,6 +101,7 @@ async fn confirm(dialer: &Dialer, keyring: &Keyring, name: Name) -> Result<(), A
         move || keyring.key(&name).map(|key| key.public())
     };
     let signer = blocking(read_signer).await??;
+
     let now = dialer.agent.now();
     let due = dialer.agent.query(move |agent| {
         let (ledger, members) = agent.unconfirmed(now, &name, &signer).unzip();
@@ -102,6 +109,7 @@ async fn confirm(dialer: &Dialer, keyring: &Keyring, name: Name) -> Result<(), A
         Some((ledger.or(same)?, members.unwrap_or_default(), transfers.unwrap_or_default()))
     });
     let Some((ledger, members, transfers)) = due.await? else { return Ok(()) };
+
     let keyring = keyring.clone();
     let sign = move || {
         // A rotation must see every confirmation of the key that it replaces.
@@ -116,6 +124,7 @@ async fn confirm(dialer: &Dialer, keyring: &Keyring, name: Name) -> Result<(), A
         keyring.record_confirmations(ledger.name(), &notices).map(|()| notices)
     };
     let notices = blocking(sign).await??;
+
     dialer
         .agent
         .command("the fleet", Command::Fleet(FleetCommand::Confirm(notices)))

@@ -100,10 +100,12 @@ impl Admin<'_> {
         if removed.is_empty() {
             return;
         }
+
         if let Some(daemon) = self.daemon
             && let Ok(list) = daemon.trust_list().await
         {
-            let concerned = list.entries.iter().filter(|it| removed.contains(&it.peer.node_id));
+            let concerned =
+                list.entries.iter().filter(|entry| removed.contains(&entry.peer.node_id));
             for entry in concerned.filter(|entry| entry.outlives_membership(clock::wall())) {
                 let services = entry.ours.as_ref().and_then(|ours| ours.services.as_deref());
                 plan.warnings.push(format!(
@@ -119,6 +121,7 @@ impl Admin<'_> {
                 "this agent's own grants were not checked; once it runs: {HOMING} trust list"
             ));
         }
+
         plan.notes.push(
             "other members may hold grants beyond the policy, which outlive a removal; `homing \
              trust list` on each shows them"
@@ -130,6 +133,7 @@ impl Admin<'_> {
     #[boxed]
     pub(crate) async fn carry_out(&self, ending: &Ending) -> Result<FleetChange, ApiError> {
         let mut ledger = ending.ledger.clone();
+        // The members need their new confirmations before their delegate's become void.
         if !ending.adoptions.is_empty()
             && let late @ [_, ..] = &self.hand_over(&ledger, &ending.adoptions).await?[..]
         {
@@ -138,12 +142,14 @@ impl Admin<'_> {
                 .why(format!("{members}, such as {}, would not have stayed", late[0].fmt_short()))
                 .hint(format!("retry, or check them: {HOMING} fleet members {}", ledger.name())));
         }
+
         let retention = ledger.retention(ending.retained.iter().copied());
         if !retention.is_empty() {
             // Members must have this before the notice that would void their confirmations.
             self.keyring.edit(&mut ledger, |signer| signer.sign_all(retention))?;
             self.publish(&ledger).await?;
         }
+
         match ending.retires {
             Some(Retired::FleetKey) => {
                 self.keyring.edit(&mut ledger, |signer| signer.sign_all(ending.bodies.clone()))?;
@@ -157,6 +163,7 @@ impl Admin<'_> {
                 self.keyring.edit(&mut ledger, |signer| signer.sign_all(ending.bodies.clone()))?
             }
         }
+
         self.publish(&ledger).await
     }
 }
@@ -259,19 +266,24 @@ impl Ending {
         key: PublicKey,
     ) {
         let invitations = self.ledger.invitations().filter(|(n, _)| n.inviter() == Some(key));
-        let ids: BTreeSet<_> = invitations.map(|(_, it)| it.key.to_string()).collect();
+        let ids: BTreeSet<_> =
+            invitations.map(|(_, invitation)| invitation.key.to_string()).collect();
         let is_its = |member: &&FleetMember| {
             member.inviter == Some(key)
                 || member.membership.invitation.as_ref().is_some_and(|id| ids.contains(id))
         };
+
+        // Of those whom the delegate invited, a member stays if it has another confirmation.
         self.removed = roster.members.iter().filter(is_its).map(|member| member.node_id).collect();
         let mut staying = returning(entries, |notice| notice.inviter() == Some(key));
         staying.extend(
             self.adoptions.iter().filter_map(|it| Some(it.invitation()?.confirmed()?.node_id())),
         );
         self.removed.retain(|id| !staying.contains(id));
+
         self.retires = Some(Retired::Delegate(key));
         self.retain(roster, entries, key);
+
         let fleet = self.ledger.name();
         let confirmed = roster.members.iter().filter(|m| m.confirmer == Some(key) && !is_its(m));
         if let count @ 1.. = confirmed.count() {
@@ -281,6 +293,7 @@ impl Ending {
                 words::count(count, "member")
             ));
         }
+
         if !roster.complete {
             self.warnings.push(
                 "the fleet has not been heard, so this is published only once it has; an export \
@@ -288,6 +301,7 @@ impl Ending {
                     .to_owned(),
             );
         }
+
         let policy = self.ledger.policy_notice();
         if policy.is_some_and(|n| n.signer() == key || is_dismissed(&self.ledger, n.signer())) {
             self.warnings.push(format!(
@@ -349,6 +363,7 @@ impl Ending {
                 ));
             }
         }
+
         // A trusted relay's key is never on a member's host.
         let may_be_held =
             |key: &PublicKey| Some(*key) != revoked && !self.ledger.is_trusted_relay(key);

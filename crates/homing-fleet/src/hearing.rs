@@ -47,8 +47,11 @@ impl Admin<'_> {
         if let Some(known) = known.filter(|it| clock::since_boot().since(it.at) < FRESH) {
             return known;
         }
+
         let mut asking = FuturesUnordered::new();
-        if let Some(key) = self.keyring.key(ledger.name()).ok().filter(|_| self.is_online) {
+        if let Ok(key) = self.keyring.key(ledger.name())
+            && self.is_online
+        {
             let mut relays = ledger.relays();
             if relays.is_empty() {
                 relays.clone_from(&self.configured_relays);
@@ -59,6 +62,8 @@ impl Admin<'_> {
                 asking.push(async move { opened.await.map_err(|silence| (relay, silence)) });
             }
         }
+
+        // One answer is enough to go on, so a relay that is down delays only by the grace period.
         let mut desks = Vec::new();
         let mut silences = Vec::new();
         while desks.is_empty() {
@@ -74,6 +79,8 @@ impl Admin<'_> {
             }
         };
         let _ = timeout(GRACE, others).await;
+
+        // The failures matter to the user only if no relay has answered.
         silences.retain(|_| desks.is_empty());
         let hearing = Hearing { desks, silences, at: clock::since_boot() };
         self.hearings.lock().insert(ledger.id(), hearing.clone());

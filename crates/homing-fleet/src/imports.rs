@@ -77,6 +77,8 @@ impl Admin<'_> {
             let error = ApiError::new(Code::DaemonNotRunning, "the daemon is not running");
             return Err(error.hint(format!("{HOMING} up")));
         }
+
+        // The merge is tried on a copy, so nothing is stored before its effect is known.
         let known = self.ledgers().await?.into_iter().find(|known| known.id() == update.id());
         let before = known.unwrap_or_else(|| update.clone());
         let mut after = before.clone();
@@ -85,6 +87,7 @@ impl Admin<'_> {
             return Err(ApiError::new(Code::PermissionDenied, "this delegate key was revoked")
                 .hint("on the machine with the fleet key: homing fleet delegate NAME"));
         }
+
         let mut undone = losses::between(&before, &after, &[]);
         if let Some(daemon) = self.daemon {
             // Only the daemon knows the members. If it cannot answer, publishing checks again.
@@ -92,6 +95,7 @@ impl Admin<'_> {
             let checked = daemon.check_fleet_update(&request).await.ok();
             undone = checked.filter(|losses| !losses.members.is_empty()).unwrap_or(undone);
         }
+
         let stored_key = self.keyring.public_key(&update).filter(|_| is_stored);
         let signer = key.as_ref().map(IdentityKey::public).or(stored_key);
         let followed = self.daemon_ledger(update.id()).await?;
@@ -119,11 +123,13 @@ impl Admin<'_> {
         confirmed: bool,
     ) -> Result<FleetChange, ApiError> {
         let Import { undone, update, before, new_key, .. } = import;
+        // Without a key or a stored ledger, there is nothing to sign and the update is passed on.
         if let Some(key) = new_key {
             self.keyring.import(key, update, before)?;
         } else if !import.is_stored {
             return self.send(update, &[], confirmed).await;
         }
+
         let mut ledger = before.clone();
         self.keyring.edit(&mut ledger, |signer| {
             signer.merge(update)?;
@@ -137,6 +143,7 @@ impl Admin<'_> {
             signer.make_room();
             Ok(())
         })?;
+
         let change = if confirmed && self.daemon.is_some() {
             self.send(&ledger, &[], true).await?
         } else {

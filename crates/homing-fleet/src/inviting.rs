@@ -336,6 +336,7 @@ fn invitation(
         return Err(ApiError::new(Code::Usage, "counter requires uses")
             .hint("set uses to the number of agents that may join, or omit counter"));
     }
+
     let mut invitation = Invitation::new(key, period.expires);
     invitation.lasting = period.lasting.then_some(true);
     invitation.tags = tags(&request.tags)?;
@@ -343,6 +344,7 @@ fn invitation(
     invitation.offers = request.may_offer.clone();
     invitation.ephemeral = request.ephemeral.then_some(true);
     invitation.names = request.name.as_deref().map(name_pattern).transpose()?;
+
     if let Some(count) = request.uses {
         let counter = request.counter.or(agent.map(|agent| agent.public_key)).ok_or_else(|| {
             ApiError::new(Code::DaemonNotRunning, "a use limit requires an agent to count the uses")
@@ -354,6 +356,8 @@ fn invitation(
         // The counter also signs renewals, and members should outlive it.
         invitation.lifetime_ms = invitation.lifetime_ms.max(period.seconds * 1_000);
     }
+
+    // This comes last, so that a lifetime that the user has chosen is never extended.
     if let Some(seconds) = request.membership_lifetime_s {
         invitation.lifetime_ms = seconds.saturating_mul(1_000);
     }

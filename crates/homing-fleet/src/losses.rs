@@ -30,6 +30,7 @@ pub(crate) fn between(before: &Ledger, after: &Ledger, roster: &[RosterEntry]) -
             _ => {}
         }
     }
+
     let mut members = Vec::new();
     let mut confirmations = Vec::new();
     for RosterEntry { membership, pending, .. } in roster {
@@ -49,6 +50,7 @@ pub(crate) fn between(before: &Ledger, after: &Ledger, roster: &[RosterEntry]) -
         }
         members.extend(is_lost.then_some(id));
     }
+
     let ended = members.iter().map(NodeId::fmt_short).collect();
     let kinds = [
         ("the removal of", counts.removals, "member", removed),
@@ -63,16 +65,19 @@ pub(crate) fn between(before: &Ledger, after: &Ledger, roster: &[RosterEntry]) -
         .collect();
     let policy = before.policy().filter(|_| counts.policy);
     descriptions.extend(policy.map(|(version, _)| format!("version {version} of the policy")));
+
+    // These cannot be signed again, because tokens, memberships or other notices refer to them.
     let unseen = unseen_grants(before, after);
     let invitations = unseen.iter().filter(|notice| notice.invitation().is_some()).count();
-    let is_delegation = |it: &Body| {
-        matches!(it, Body::Delegation { .. } | Body::Confirmer { .. } | Body::Inviter { .. })
+    let is_delegation = |body: &Body| {
+        matches!(body, Body::Delegation { .. } | Body::Confirmer { .. } | Body::Inviter { .. })
     };
     let delegations = unseen.iter().filter(|notice| is_delegation(notice.body())).count();
     for (count, noun) in [(invitations, "invitation"), (delegations, "delegation")] {
         descriptions.extend((count > 0).then(|| words::count(count, noun)));
     }
     descriptions.extend(counts.relays.then(|| "changes to the list of relays".to_owned()));
+
     FleetLosses {
         schema: Schema::new(),
         descriptions,
@@ -160,8 +165,10 @@ fn lost_bodies(before: &Ledger, after: &Ledger) -> Vec<Body> {
     if before.losses(after).is_empty() {
         return Vec::new();
     }
+
     let lost = |notice: &Notice| match notice.body() {
         Body::Removal { members } | Body::Exclusion { members } => {
+            // A member that was readmitted later is back on purpose, and is not removed again.
             let later = after.notices().filter(|other| other.issued() > notice.issued());
             let readmitted: Vec<_> = later.flat_map(readmitted).collect();
             let is_lost = |id: &&NodeId| {
@@ -181,6 +188,7 @@ fn lost_bodies(before: &Ledger, after: &Ledger) -> Vec<Body> {
         body @ Body::Snapshot(_) => Some(body.clone()),
         _ => None,
     };
+
     void_notices(before, after).into_iter().filter_map(lost).collect()
 }
 

@@ -140,15 +140,19 @@ impl Monitor {
             let describe = |f: &FleetView| Some(format!("{}: {}", f.ledger.name(), problem(f)?));
             self.dialer.health.set_all(code, fleets.iter().filter_map(describe));
         };
+
+        // Every code is set, even without a cause, because that clears an item that has passed.
         let current = self.warnings(fleets, now);
         for code in warnings::CODES {
             let causes = current.iter().filter(|warning| warning.code == code);
             self.dialer.health.set_all(code, causes.map(|warning| warning.text.clone()));
         }
+
         report("fleet_admission_pending", &|fleet| match fleet.validity.as_ref()? {
             Err(error @ FleetError::Uncounted) => Some(error.to_string()),
             _ => None,
         });
+
         report("fleet_name_taken", &|fleet| {
             let name = valid_membership(fleet)?.name.as_ref()?;
             Some(format!("{name} refers to {}", view::lost_name(fleet)?.fmt_short()))
@@ -162,6 +166,7 @@ impl Monitor {
         report("hostname_pending", &|fleet| {
             fleet.name_obstacle.as_ref().filter(|it| is_pending(it)).map(ToString::to_string)
         });
+
         report("fleet_policy_conflict", &|fleet| {
             describe_conflict(&fleet.ledger).filter(|_| fleet.administered)
         });

@@ -253,6 +253,7 @@ impl Admin<'_> {
             )
             .hint("test one port, or put the range in a [[test]] of the policy"));
         }
+
         let members = self.members(&ledger).await?;
         let caller = self.subject(ledger.name(), &members, from).await?;
         let target = self.subject(ledger.name(), &members, to).await?;
@@ -265,8 +266,11 @@ impl Admin<'_> {
             Some(example) => decided.for_example(example),
             None => decided,
         };
+
+        // Where the ports behind the name are not known, a rule about a port may still deny it.
         let doubt = port_doubt(&policy, &caller, &target, service);
         let doubt = doubt.filter(|_| ports.is_none() && decided.allowed).unwrap_or_default();
+
         Ok(PolicyVerdict {
             schema: Schema::new(),
             fleet: ledger.name().clone(),

@@ -80,6 +80,7 @@ impl Admin<'_> {
 
 /// Describes the calls that are allowed before the change and not after it, the most first.
 fn cuts(fleet: &Name, change: &Transition<'_>, map: &CallMap) -> Vec<String> {
+    // Hosts with the same tags share a warning, so that replicas do not fill the list.
     let members: BTreeMap<_, _> = change.members.iter().map(|it| (it[0].node_id, it)).collect();
     let mut losses = BTreeMap::<_, Loss<'_>>::new();
     for (edge, tools) in map.edges_with_tools() {
@@ -94,8 +95,10 @@ fn cuts(fleet: &Name, change: &Transition<'_>, map: &CallMap) -> Vec<String> {
             loss.calls = loss.calls.saturating_add(calls);
         }
     }
+
     let mut losses: Vec<_> = losses.into_iter().collect();
     losses.sort_by_key(|(_, loss)| Reverse(loss.calls));
+
     let mut warnings = Vec::new();
     for ((what, cause, _), loss) in losses.iter().take(WARNINGS_MAX) {
         let (verb, why) = match cause {
@@ -131,6 +134,7 @@ fn refused(
     if !after.allowed {
         return vec![whole(Cause::Certain(after.reason.to_string()))];
     }
+
     let mut lost = Vec::new();
     for called in tools.iter().filter(|called| admitted(&called.edge) > 0) {
         let Ok(Some(call)) = ExampleRequest::new(Some(&called.tool), None, None) else { continue };
@@ -140,6 +144,7 @@ fn refused(
             lost.push((what, Cause::Certain(verdict.reason.to_string()), admitted(&called.edge)));
         }
     }
+
     let permit = after.permit(fleet);
     // Summaries have no methods and paths, and may list no tools.
     let is_unjudged = permit.names_http() || (permit.names_tools() && tools.is_empty());

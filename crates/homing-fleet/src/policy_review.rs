@@ -34,6 +34,7 @@ impl PolicyReview {
         for (number, rule) in (1..).zip(&policy.rules) {
             review.check_rule(number, rule);
         }
+
         let subjects: Vec<_> = members.iter().map(Subject::of_member).collect();
         for (part, set) in policy.selectors() {
             for item in set.items() {
@@ -48,6 +49,7 @@ impl PolicyReview {
             }
         }
         review.warnings.dedup();
+
         review.count_tests(policy, ledger, &subjects);
         if policy.rules.iter().any(|rule| !rule.denies() && rule.ports().next().is_some()) {
             review.notes.push(
@@ -92,12 +94,14 @@ impl PolicyReview {
     /// Warns of each denial that takes `tun` from callers whom another rule allows it.
     fn check_tun(&mut self, policy: &Policy, members: &[Subject]) {
         let tun: Service = Service::TUN.parse().expect("a valid name");
+
         // One member of both sets stands for all, whether it is known or only could exist.
         let in_both = |a: &Selector, b: &Selector| {
             let possible = policy.expand(a).chain(policy.expand(b)).map(Subject::matching);
             let mut all = possible.chain(members.iter().cloned());
             all.find(|it| policy.selects(a, it.party()) && policy.selects(b, it.party()))
         };
+
         let mut closing = BTreeSet::new();
         for open in policy.rules.iter().filter(|it| !it.denies() && it.services.contains(&tun)) {
             for denial in policy.rules.iter().filter(|rule| rule.denies()) {
@@ -110,6 +114,7 @@ impl PolicyReview {
                 }
             }
         }
+
         for number in closing {
             self.warnings.push(format!(
                 "rule {number} also takes tun from its callers, because packets would get past it; \

@@ -107,11 +107,14 @@ fn run(
     let targets = known.subjects(policy, &test.to)?;
     let request = test.request().map_err(Fault::Fails)?;
     let on = request.as_ref().map_or_default(|request| format!("{request} of "));
+
     for (entries, expected) in [(&test.allow, true), (&test.deny, false)] {
         for service in entries.iter().flat_map(|entry| policy.samples(entry)) {
+            // The budget is charged before the work, so that a test of too many calls fails early.
             *budget = budget.checked_sub(callers.len() * targets.len()).ok_or_else(|| {
                 Fault::Fails(format!("the tests cover more than {CALLS_MAX} calls; test tags"))
             })?;
+
             for (from, to) in callers.iter().flat_map(|a| targets.iter().map(move |b| (a, b))) {
                 let mut verdict = policy.decide(from.party(), to.party(), &service);
                 if let Some(request) = &request {

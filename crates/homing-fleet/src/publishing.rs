@@ -50,16 +50,19 @@ impl Admin<'_> {
             }
             is_safe = self.catch_up(&mut ledger).await?;
         }
+
         self.keyring.set_held_back(ledger.name(), !is_safe)?;
         if !is_safe {
             self.note_silences(&ledger);
             self.delivery.lock().is_held_back = true;
             return Ok(view::change(&ledger));
         }
+
         let daemon = match (self.send(&ledger, &[], false).await, self.daemon) {
             (Err(error), Some(daemon)) if error.code == Code::WouldUndo => daemon,
             (sent, _) => return sent,
         };
+
         // The daemon knows of changes or members that the relays lack.
         let request = CheckUpdate { update: update::encode(ledger.notices()) };
         let ids = daemon.check_fleet_update(&request).await?.confirmations;

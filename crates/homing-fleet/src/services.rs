@@ -19,10 +19,12 @@ pub fn of_roster(
     paused: &BTreeSet<(NodeId, Service)>,
 ) -> Vec<FleetService> {
     let mut offers = BTreeMap::<_, Vec<ServiceReplica>>::new();
+
     // A host that has stopped and lost its name has been replaced.
-    let is_replaced =
-        |it: &&RosterEntry| !it.presence.online && !it.holds_name && it.membership.name.is_some();
-    for entry in roster.iter().filter(|it| !is_replaced(it)) {
+    let is_replaced = |entry: &&RosterEntry| {
+        !entry.presence.online && !entry.holds_name && entry.membership.name.is_some()
+    };
+    for entry in roster.iter().filter(|entry| !is_replaced(entry)) {
         let tags: BTreeSet<_> = entry.membership.tags.iter().collect();
         // Without a tag, no call can go to another member in its place.
         let alone = tags.is_empty().then(|| (&entry.membership.name, entry.membership.node_id()));
@@ -31,6 +33,7 @@ pub fn of_roster(
             replicas.push(replica(entry, service, me, paused));
         }
     }
+
     let mut services = Vec::new();
     for ((service, tags, _), mut replicas) in offers {
         replicas.sort_by(|a, b| a.name.cmp(&b.name));

@@ -71,6 +71,7 @@ pub fn read_credential(source: &str) -> Result<Credential, ApiError> {
         return Err(ApiError::new(Code::Usage, "this is the line of a share, not a fleet's token")
             .hint(format!("use it with: {HOMING} borrow LINE")));
     }
+
     let Some(path) = token_file(source) else {
         return Credential::parse(source).map(Credential::with_environment);
     };
@@ -89,6 +90,7 @@ pub fn read_credential(source: &str) -> Result<Credential, ApiError> {
         ))
         .hint("on the machine with the fleet key: homing fleet invite"));
     }
+
     let text = read_secret(path)?;
     if text.trim().is_empty() {
         return Err(ApiError::new(
@@ -288,10 +290,13 @@ impl Startup {
         } else {
             Ok(None)
         };
+
+        // Unstage before any error is returned, so that a bad token fails only one start.
         let offer = staged_offer(home);
         unstage(home);
         let credential = credential?;
         let offer = credential.as_ref().map(|it| it.ledger().id()).zip(offer?);
+
         let (token, application) = match credential {
             Some(Credential::Token(token)) => (Some(*token), None),
             Some(Credential::Code(application)) => (None, Some(application)),
@@ -347,8 +352,10 @@ impl Startup {
         monitor: Monitor,
     ) -> Result<Option<Join>, ApiError> {
         let (agent, home, mut join) = (&monitor.dialer.agent, &monitor.home, None);
+
         // The join may have to wait for a relay whose certificate is newer than the token.
         agent.spawn(crate::announcements::follow(monitor.dialer.clone()));
+
         if let (Some(token), Some(reply)) = (&self.token, reply) {
             let answer = agent.receive(reply).await?;
             let made = match answer {
@@ -374,10 +381,12 @@ impl Startup {
                 Err(error) => return Err(error),
             }
         }
+
         let fleet = self.token.as_ref().map(|token| token.ledger().id());
         if let Err(error) = publish_keyring(agent, home, fleet).await {
             warn!(%error, "cannot publish the stored fleet changes");
         }
+
         agent.spawn(monitor.clone().run());
         agent.spawn(crate::confirmations::run(
             monitor.dialer.clone(),

@@ -132,6 +132,8 @@ impl Watcher {
             } else if clock::news_or_beat(&mut activity, IDLE_INTERVAL).await {
                 quick_looks = LOOKS_AFTER_NEWS;
             }
+
+            // Metadata is cheap to check, so the files are read only if they changed or are due.
             let now = self.agent.now().mono;
             if now < next_read && versions.iter().all(|(old, path)| *old == version(path)) {
                 continue;
@@ -140,13 +142,17 @@ impl Watcher {
             let files = task::blocking(move || Ok(contents(&home, environment))).await;
             let files = files.unwrap_or_default();
             (versions, next_read) = (files.versions, now.after(REREAD));
+
             let mut before = std::mem::take(&mut seen);
             for (path, text) in files.texts {
                 let old = before.remove(&path).filter(|old| old.text == text);
                 let mut retry = old.as_ref().and_then(|old| old.retry);
                 if old.is_none() || retry.is_some_and(|at| at <= now) {
                     let outcome = self.apply(&path, &text).await;
-                    if let (Err(error), None) = (&outcome, &old) {
+                    // A file is warned of once for each text, and not at every retry.
+                    if let Err(error) = &outcome
+                        && old.is_none()
+                    {
                         let why = error.why.as_deref().unwrap_or_default();
                         warn!(path = %path.display(), %error, why, "ignoring the token file");
                     }

@@ -124,12 +124,14 @@ impl Admin<'_> {
         let mut ending = Ending::new(ledger, &roster);
         ending.is_of_relay = true;
         ending.needs_review = is_stolen;
+
         for &key in keys {
             ending.retain(&roster, &entries, key);
             let end =
                 if is_stolen { ending.ledger.dismissal(key) } else { Body::Retirement { key } };
             ending.bodies.push(end);
         }
+
         let fleet = ending.ledger.name();
         if is_stolen {
             ending.warnings.push(format!(
@@ -162,6 +164,7 @@ impl Admin<'_> {
                     format!("relay {} cannot confirm the fleet's members", relay.authority()),
                 )
             };
+
             if relay.is_among(&self.public_relays) {
                 return Err(refusal(Code::Usage)
                     .why("a public relay only forwards packets")
@@ -174,6 +177,7 @@ impl Admin<'_> {
                 )
                 .hint(format!("list it by an https:// URL: {HOMING} fleet relay add URL")));
             }
+
             let keys = client::confirmers(relay).await.map_err(|cause| {
                 refusal(Code::RelayUnavailable).why(cause).hint(format!(
                     "start or upgrade it, then retry; if it has a new URL: {HOMING} fleet relay \
@@ -186,6 +190,7 @@ impl Admin<'_> {
                         "give the relay a new identity, by moving identity.json out of its home",
                     )
                 })?;
+
             chosen.push((key, confirmer_name(relay)));
         }
         Ok(chosen)

@@ -82,16 +82,19 @@ pub fn member(ledger: &Ledger, entry: &RosterEntry) -> FleetMember {
     let RosterEntry { membership: signed, record, presence, .. } = entry;
     let relays = record.iter().flat_map(|r| &r.relays).map(|r| format!("relay {}", r.authority()));
     let direct = record.iter().flat_map(|r| &r.direct).map(ToString::to_string);
+
     let notice = signed.notice();
     let stands = ledger.check_standing(signed.node_id(), notice).is_ok();
     let held = (signed.is_confirmed() && stands).then(|| notice.id());
     let confirmation = entry.confirmation.or(held);
     let latest = ledger.latest_invitation(signed).unwrap_or(notice);
+
     // A member that is away has not heard of an extension.
     let renewable_until = Stamp(ledger.expiry(signed));
     let terms = api::Membership { renewable_until, ..in_force(ledger, entry) };
     // A relay that restarts forgets when it saw a member, but not its last renewal.
     let renewed = (!presence.online).then_some(signed.from);
+
     FleetMember {
         node_id: signed.node_id(),
         address: Address::of(&signed.node_id()),

@@ -79,6 +79,7 @@ fn of_own_membership(now: Wall, fleet: &FleetView) -> Option<Warning> {
         Some(_) => format!("get a new token from its inviter: {HOMING} fleet join TOKEN"),
         None => extension(name, invitation, lasting, life, false) + alternative(lasting),
     };
+
     let (code, text) = match fleet.validity.as_ref()? {
         Ok(()) => {
             let ends = fleet.ends?;
@@ -110,6 +111,7 @@ fn of_own_membership(now: Wall, fleet: &FleetView) -> Option<Warning> {
         }
         Err(error) => (MEMBERSHIP_ENDED, error.to_string()),
     };
+
     let warning = Warning::new(code, name, &text);
     Some(Warning { invitation: Some(invitation), ends: fleet.ends, ..warning })
 }
@@ -142,6 +144,7 @@ fn of_members(now: Wall, fleet: &Name, ending: &Ending, can_extend: bool) -> Opt
     if members == 0 || (at > now && at.since(now) >= notice) {
         return None;
     }
+
     let (id, count) = (short_key(&invitation), words::count(members, "member"));
     let (time, extend) =
         (to_the_minute(at), extension(fleet, invitation, lasting, life, can_extend));
@@ -156,6 +159,7 @@ fn of_members(now: Wall, fleet: &Name, ending: &Ending, can_extend: bool) -> Opt
         let what = format!("{count} will expire with invitation {id} at {time}");
         (MEMBERS_ENDING, format!("{what}. To extend it, {extend}"))
     };
+
     let warning = Warning::new(code, fleet, &text);
     Some(Warning {
         invitation: Some(invitation),

@@ -181,6 +181,8 @@ fn issuer(invitation: PublicKey, request: &TrustIssuer) -> Result<Issuer, ApiErr
             return Err(usage(&format!("{url:?} cannot be used for an issuer"), hint));
         }
     }
+
+    // Sorting puts claims of the same name side by side, for the check of duplicates below.
     let mut claims = request.claims.clone();
     claims.sort();
     claims.dedup();
@@ -193,13 +195,14 @@ fn issuer(invitation: PublicKey, request: &TrustIssuer) -> Result<Issuer, ApiErr
         return Err(usage(&format!("the claim {} is given twice", pair[0].0), hint));
     }
     if let Some((name, _)) =
-        issuer.claims.iter().find(|(_, it)| it.trim_end_matches('*').contains('*'))
+        issuer.claims.iter().find(|(_, value)| value.trim_end_matches('*').contains('*'))
     {
         return Err(usage(
             &format!("the claim {name} has a * before its end"),
             "use * only at the end",
         ));
     }
+
     if let Some(json) = &request.keys {
         let hint = "it must be a JSON Web Key Set, such as: kubectl get --raw /openid/v1/jwks";
         let keys = KeySet::parse(json.as_bytes());
@@ -208,10 +211,12 @@ fn issuer(invitation: PublicKey, request: &TrustIssuer) -> Result<Issuer, ApiErr
         );
     }
     issuer.keys_url.clone_from(&request.keys_url);
+
     if request.audience.as_ref().is_some_and(|audience| audience.trim().is_empty()) {
         return Err(usage("the audience is empty", "give the value of the tokens' claim aud"));
     }
     issuer.audience.clone_from(&request.audience);
+
     if let Some(pem) = &request.authorities {
         let pem = homing_types::text::decode_pem(pem.as_bytes());
         let certificates = CertificateDer::pem_slice_iter(pem.as_bytes()).flatten();
@@ -223,6 +228,7 @@ fn issuer(invitation: PublicKey, request: &TrustIssuer) -> Result<Issuer, ApiErr
             ));
         }
     }
+
     Ok(issuer)
 }
 
@@ -266,6 +272,7 @@ fn describe(ledger: &Ledger, issuer: &Issuer) -> Option<IssuerRule> {
     } else {
         issuer.keys_url.as_deref().unwrap_or("discovery")
     };
+
     Some(IssuerRule {
         fleet: ledger.name().clone(),
         id: key.to_string(),

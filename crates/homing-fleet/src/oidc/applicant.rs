@@ -103,6 +103,7 @@ impl Applicant {
             all.insert(fleet, attempts);
             application
         });
+
         let mut had_news = true;
         loop {
             let is_outside = all.values().any(|attempts| attempts.cause().is_some());
@@ -110,6 +111,8 @@ impl Applicant {
                 tokio::time::sleep(CHECK_INTERVAL).await;
             }
             had_news = is_outside || clock::news_or_beat(&mut activity, CHECK_IDLE_INTERVAL).await;
+
+            // Rebuilding the map forgets the fleets that have no application left.
             let mut before = std::mem::take(&mut all);
             let mut causes = Vec::new();
             for application in self.applications(first.as_ref()).await {
@@ -127,6 +130,7 @@ impl Applicant {
                 causes.extend(attempts.cause().map(|cause| format!("{}: {cause}", ledger.name())));
                 all.insert(ledger.id(), attempts);
             }
+
             self.report(causes);
         }
     }
@@ -171,6 +175,7 @@ impl Applicant {
         let fleet = application.code.ledger();
         let held = view::fetch(agent, fleet.id()).await?;
         let now = agent.now();
+
         let is_settled = |held: &FleetView| {
             if is_usable(now.wall, held) {
                 // A member without a link may have missed a rotation that locks it out.
@@ -182,6 +187,8 @@ impl Applicant {
             *attempts = Attempts::default();
             return Ok(());
         }
+
+        // The pause is cut short once a relay has had its time to return a membership.
         let application = &with_listed_relays(application, held.as_ref());
         self.observe_relays(now.mono, application, attempts);
         let has_waited = attempts.has_waited(now.mono, RETURN_WAIT);
@@ -189,10 +196,13 @@ impl Applicant {
         if now.mono < attempts.next && !is_ready {
             return Ok(());
         }
+
         let before = attempts.cause();
         attempts.standing = self.attempt(application, held.as_ref(), attempts).await;
         attempts.pause = REAPPLY.after(attempts.pause);
         attempts.next = agent.now().mono.after(attempts.pause);
+
+        // A cause is logged when it changes, and not at every attempt.
         let is_asking = matches!(attempts.standing, Standing::Asking);
         if let Some(cause) = attempts.cause().filter(|it| !is_asking && Some(it) != before.as_ref())
         {
@@ -259,6 +269,8 @@ impl Applicant {
         let application = workload.application.clone();
         let read = blocking(move || application.token()).await;
         let proof = read.and_then(|token| token).map_err(Setback::Final)?;
+
+        // A refused token is not sent again until the rule has had time to change.
         let now = dialer.agent.now().mono;
         if let Some((refused, setback, until)) = &attempts.refused
             && *refused == proof
@@ -271,12 +283,15 @@ impl Applicant {
                 attempts.refused = Some((proof.clone(), setback.clone(), now.after(REFUSAL_RETRY)));
             }
         })?;
+
+        // This is checked after the exchange, because the agent may have left meanwhile.
         if startup::has_left(home, &token) {
             return Ok(());
         }
         let joined = startup::join(&dialer.agent, home, &token, workload.ephemeral).await;
         joined.map_err(Setback::Final)?;
         info!(fleet = %token.ledger().name(), "admitted to a fleet by an OIDC token");
+
         // This gives a restricted relay the new proof of membership.
         self.monitor.refresh().await.map(drop).map_err(Setback::Final)
     }

@@ -105,10 +105,13 @@ impl Caches {
         let cache = self.of(rule);
         let is_pinned = rule.keys.is_some();
         let verify = |keys: &KeySet| token.verify(self.agent.now().wall, &rule.url, audience, keys);
+
         let mut is_current = is_pinned;
         if !is_current && self.is_due(&cache) {
             is_current = self.refresh(&cache).await;
         }
+
+        // The issuer may have changed its keys, so a failure with cached ones is checked again.
         let mut state = cache.state.lock().clone();
         let mut verdict = verify(&state.keys);
         if !is_current && (verdict.is_err() || self.is_older(state.fetched, KEYS_AGE_MAX)) {
@@ -116,6 +119,7 @@ impl Caches {
             state = cache.state.lock().clone();
             verdict = verify(&state.keys);
         }
+
         match verdict {
             Ok(token) if is_pinned || !self.is_older(state.fetched, KEYS_AGE_MAX) => {
                 if cache.state.lock().mismatch.take().is_some() {
@@ -148,14 +152,17 @@ impl Caches {
 
     /// Fetches the keys unless that was just tried, and returns whether they have arrived.
     async fn refresh(&self, cache: &Cache) -> bool {
+        // Callers take turns, so that those who waited find the fetch done and do not repeat it.
         let _turn = cache.fetching.lock().await;
         let tried = cache.state.lock().tried;
         if !self.is_older(tried, FETCH_INTERVAL) {
             return false;
         }
+
         let fetched = fetch(&cache.source).await;
         let has_arrived = fetched.is_ok();
         let issuer = &cache.source.url;
+
         let mut state = cache.state.lock();
         state.tried = Some(self.agent.now().mono);
         match fetched {
@@ -174,6 +181,8 @@ impl Caches {
                 state.failure = Some(cause);
             }
         }
+
+        // Reporting reads the state of each cache, so this lock has to be released first.
         drop(state);
         self.report();
         has_arrived

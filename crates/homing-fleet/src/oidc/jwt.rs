@@ -93,6 +93,8 @@ impl<'a> UnverifiedJwt<'a> {
                 claim("iss").to_string()
             ));
         }
+
+        // The audience can be one string or a list of them.
         let mut audiences = claim("aud").as_array().into_iter().flatten().chain([claim("aud")]);
         if !audiences.any(|named| named.as_str() == Some(audience)) {
             return Err(format!(
@@ -100,6 +102,7 @@ impl<'a> UnverifiedJwt<'a> {
                 claim("aud").to_string()
             ));
         }
+
         let time = |name: &str| {
             let seconds = claim(name).as_f64().and_then(|s| Duration::try_from_secs_f64(s).ok());
             let time = seconds.filter(|time| time.as_secs() < u64::from(u32::MAX));
@@ -109,16 +112,19 @@ impl<'a> UnverifiedJwt<'a> {
         if expires.after(LEEWAY) <= now {
             return Err(format!("it expired at {expires}; {clock}"));
         }
+        // A signer has to remember a used token until it ends, which this limit keeps short.
         if expires > now.after(TOKEN_LIFETIME_MAX) {
             let hours = TOKEN_LIFETIME_MAX.as_secs() / 3_600;
             return Err(format!("it lasts until {expires}, which is more than {hours} h from now"));
         }
+
         for name in ["nbf", "iat"].into_iter().filter(|name| self.claims.get(name).is_some()) {
             let start = time(name)?;
             if start > now.after(LEEWAY) {
                 return Err(format!("it is not valid before {start}; {clock}"));
             }
         }
+
         Ok(expires.after(LEEWAY))
     }
 
@@ -210,6 +216,7 @@ impl signature::Verifier<Vec<u8>> for RingVerifier {
                 primitives::UnparsedPublicKey::new(algorithm, point).verify(message, proof)
             }
         };
+
         verified.map_err(|_| signature::Error::new())
     }
 }

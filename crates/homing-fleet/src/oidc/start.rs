@@ -59,12 +59,15 @@ impl Startup {
         let application = self.application.take();
         let wait = config.join_wait;
         let mut later = None;
+
         if let Some(application) = &application {
             let id = application.code.ledger().id();
             let mut fleets = Fleets::new(now, key.clone(), false, String::new());
             fleets.restore(now, rows);
             let held = fleets.views(now).into_iter().find(|fleet| fleet.ledger.id() == id);
             let is_member = held.as_ref().is_some_and(|held| is_usable(now.wall, held));
+
+            // A relay may still hold this identity's membership, so the node starts first.
             if self.has_identity && !is_member && !startup::has_left_fleet(home, id) {
                 self.take_route(application, config);
                 later = Some(wait);
@@ -81,6 +84,7 @@ impl Startup {
                     Err(error) if is_member => ignore(&error),
                     Err(error) => return Err(error),
                 }
+
                 if let Some(token) = &self.token {
                     let route = Route::of(token);
                     route.apply(config);
@@ -88,6 +92,7 @@ impl Startup {
                 }
             }
         }
+
         let name = config.name.clone();
         let ephemeral = self.ephemeral;
         Ok(Admission { key: key.clone(), name, ephemeral, application, wait: later })
@@ -157,6 +162,7 @@ impl Applicant {
             self.advance(application, attempts, true).await?;
             let cause = attempts.cause().map(|cause| format!("{}: {cause}", fleet.name()));
             self.report(cause.into_iter().collect());
+
             let now = agent.now();
             let elapsed = now.mono.since(start);
             let is_unknown = attempts.has_waited(now.mono, RETURN_TIMEOUT);
@@ -174,6 +180,7 @@ impl Applicant {
                 Standing::Outside(Setback::Passing(_)) if elapsed >= wait => return Ok(()),
                 _ => {}
             }
+
             tokio::time::sleep(START_POLL_INTERVAL).await;
         }
     }

@@ -46,6 +46,7 @@ impl Verifiers {
     /// Polls the relays of those of these fleets that have an issuer rule, and no others. The node
     /// may be a member of a fleet, administer it, or only carry it.
     pub(crate) async fn update(&mut self, authorities: Vec<Authority>) {
+        // The tasks that are still wanted move back. The others end when `before` is dropped.
         let mut before = std::mem::take(&mut self.running);
         let mut open = Vec::new();
         let mut closed = Vec::new();
@@ -54,12 +55,14 @@ impl Verifiers {
             let found = self.dialer.agent.query(move |agent| {
                 let ledger = agent.fleet_ledger(fleet).filter(|ledger| key.serves(ledger))?;
                 let is_open = |key: &PublicKey| !ledger.is_closed(key) && !ledger.is_revoked(key);
-                let rules = ledger.issuers().map(|it| (source_of(it), is_open(&it.invitation)));
+                let rules =
+                    ledger.issuers().map(|rule| (source_of(rule), is_open(&rule.invitation)));
                 let rules: Vec<_> = rules.collect();
                 // The workloads of a closed rule are told so, instead of being left to wait.
                 (!rules.is_empty()).then(|| (ledger.relays(), rules))
             });
             let Ok(Some((mut relays, rules))) = found.await else { continue };
+
             // A relay does not call the addresses that a fleet chooses to list.
             if authority.key.fixed().is_some() {
                 relays =
@@ -68,6 +71,7 @@ impl Verifiers {
             for (source, is_open) in rules {
                 if is_open { &mut open } else { &mut closed }.push(source);
             }
+
             for relay in relays {
                 let id = (fleet, authority.key.fixed(), relay.clone());
                 let task = before.remove(&id).unwrap_or_else(|| {
@@ -84,6 +88,7 @@ impl Verifiers {
                 self.running.insert(id, task);
             }
         }
+
         self.caches.retain(&open, &closed);
         self.probes.retain(|(source, _)| open.contains(source));
         for source in open {
@@ -194,6 +199,7 @@ impl Verifier {
     async fn admit(&self, candidate: &Candidate, token: Jwt) -> Result<Decision, Decision> {
         let Authority { fleet: id, key: source, uses: used } = self.authority.clone();
         let is_relay = self.own_relay.is_some();
+
         // A signer that has been away first learns what has been closed in the meantime.
         let ledger = self.agent.query(move |agent| {
             let ledger = agent.fleet_ledger(id)?;
@@ -204,12 +210,14 @@ impl Verifier {
         let ledger = ledger.await.ok().flatten();
         let ledger = ledger
             .ok_or_else(|| Decision::Undecided("it has not heard from the fleet yet".into()))?;
+
         let now = self.agent.now().wall;
         let Candidate { invitation, member, ephemeral, .. } = *candidate;
         let sign = move || -> Result<Decision, ApiError> {
             let fleet = ledger.name();
             let _lock = source.lock()?;
             let key = source.load()?;
+
             let rule = ledger.invitation(&invitation);
             let rule = rule.ok_or(FleetError::Revoked { invitation });
             let confirmation =
@@ -217,6 +225,8 @@ impl Verifier {
                     Ok(confirmation) => confirmation,
                     Err(error) => return Ok(refuse(&error)),
                 };
+
+            // The use is stored before the answer leaves, so that a token admits only one identity.
             let (subject, node) =
                 (token.claims["sub"].as_str().unwrap_or_default(), member.node_id());
             if !uses::record(now, &used, &token, node)? {
@@ -227,6 +237,7 @@ impl Verifier {
             info!(%fleet, member = %node, subject, "admitted a workload by its OIDC token");
             Ok(admission(&ledger, &confirmation, &invitation))
         };
+
         blocking(sign).await.and_then(|decision| decision).map_err(|error| {
             warn!(fleet = %id.fmt_short(), %error, "cannot admit a workload");
             Decision::Undecided(format!("it cannot store the admission ({})", error.code.as_str()))

@@ -195,11 +195,14 @@ impl Workload<'_> {
         let Reply::Signers(mut signers, notices) = reply.map_err(Setback::Passing)? else {
             return Err(Setback::Passing("its response is malformed".into()));
         };
+
+        // The relay may know of notices that are newer than the code, such as its revocation.
         let mut ledger = code.ledger().clone();
         merge(&mut ledger, &notices);
         if let Err(error) = ledger.check_standing(self.key.node_id(), code.notice()) {
             return Err(Setback::Final(self.refused(error.to_string())));
         }
+
         // A key that cannot give these tags must not get a token that can.
         signers.retain(|key| ledger.may_admit(key, code.invitation()));
         let mut causes = Vec::new();
@@ -218,6 +221,7 @@ impl Workload<'_> {
             };
             causes.push(format!("signer {}: {cause}", short_key(signer)));
         }
+
         if causes.is_empty() {
             causes.push("no member whose key may admit this agent is connected".into());
         }
