@@ -273,6 +273,7 @@ impl Follower {
             if let Some(message) = self.ready.pop_front() {
                 return Some(message);
             }
+
             let arrived = tokio::select! {
                 arrived = self.arrivals.recv() => arrived,
                 _ = self.message_state.agent.ended() => return None,
@@ -281,15 +282,21 @@ impl Follower {
                     continue;
                 }
             };
+
             match arrived {
                 Ok(message) => {
+                    // Every event is counted, wanted or not, so that a later gap has only what was
+                    // really missed.
                     if let Some(topic) = &message.parcel.topic {
                         *self.passed.entry((topic.clone(), message.from)).or_default() +=
                             events_in(&message);
                     }
+
+                    // An unknown sender may be the one that has taken the name over.
                     if self.filter.from != Some(message.from) {
                         self.follow_name().await.ok()?;
                     }
+
                     if self.filter.matches(&message) && self.shown.insert(message.number) {
                         self.ready.push_back((*message).clone());
                     }
@@ -297,6 +304,8 @@ impl Follower {
                 Err(RecvError::Lagged(_)) => self.catch_up().await.ok()?,
                 Err(RecvError::Closed) => return None,
             }
+
+            // Reading the inbox forgets the numbers of the messages that have left it.
             if self.shown.len() > SHOWN_MAX {
                 self.read_inbox().await.ok()?;
             }

@@ -134,14 +134,19 @@ fn keys(store: &Store) -> BTreeSet<Holding> {
         .filter_map(|(cid, entry)| Some((entry.metadata().ok()?.modified().ok()?, cid)));
     let mut dated: Vec<_> = dated.collect();
     dated.sort_unstable();
+
     let entries: Vec<_> =
         store.read_book(|book| book.entries(Group::All).take(HOLDINGS_MAX).cloned().collect());
+
+    // The owners come first, because everything that is kept for them can be found that way.
     let owners: BTreeSet<_> = store
         .read_book(|book| book.entries(Group::Kept).filter_map(|it| it.label.owner()).collect());
     let mut keys: BTreeSet<_> = owners.into_iter().map(|it| Subject::KeeperOf(it).key()).collect();
+
     let newest = dated.into_iter().rev().take(ANNOUNCED_MAX).map(|(_, cid)| cid);
     let complete: BTreeSet<_> = newest.filter(|cid| store.has_all(*cid)).collect();
     keys.extend(complete.iter().map(|cid| Subject::Content(*cid).key()));
+
     // What does not fit is found through its owner's keepers.
     for entry in &entries {
         let aliases = aliases_of(entry);
@@ -156,6 +161,7 @@ fn keys(store: &Store) -> BTreeSet<Holding> {
             }
         }
     }
+
     keys
 }
 

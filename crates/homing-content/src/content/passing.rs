@@ -133,20 +133,25 @@ impl Content {
             Origin::Unknown | Origin::Own => None,
         };
         let publisher = publisher.ok_or(Refusal::of(NOT_GRANTED))?;
+
         let deadline = self.mono().after(EVIDENCE_WAIT);
         let is_current = self.ask_publisher(publisher).await;
         let is_keeper = match ask.kept_for {
             Some(owner) => owner == publisher || owner == self.me,
             None => self.is_keeper(ask.peer, publisher, root).await?,
         };
+
+        // The peer's evidence takes time to arrive, so the core is asked until the deadline.
         loop {
             let (required, status) = match self.judge(ask, publisher, is_keeper).await? {
                 Passage::Allowed => return Ok(publisher),
                 Passage::NeedsEvidence(required, status) => (required, status),
+                // An audience that may be outdated is no ground for a final refusal.
                 _ if !is_current => return Err(Refusal::of(BUSY)),
                 Passage::Denied(rule) => return Err(Refusal { code: DENIED, rule: Some(rule) }),
                 Passage::NotGranted => return Err(Refusal::of(NOT_GRANTED)),
             };
+
             let demand = AttestationCommand::RequireForCopy { peer: ask.peer, required };
             self.dialer.agent.command("the evidence", Command::Attestation(demand)).await?;
             if matches!(status, EvidenceStatus::Rejected(_)) {

@@ -149,6 +149,7 @@ impl Content {
             });
             Ok((label, store.is_listed(root) && !store.has_all(root)))
         };
+
         let owner = match self.with_store(look).await? {
             (Some(Label::Kept(Some(owner), _)), _) => owner,
             (Some(_), _) => self.me,
@@ -158,12 +159,15 @@ impl Content {
                 return Ok(());
             }
         };
+
         // A keeper whose damage is in another file does not announce the folder, but can help.
         let keepers = self.holders_of(Subject::KeeperOf(owner)).await.unwrap_or_default();
         let from = keepers.iter().map(ToString::to_string).collect();
+
         // The owner announces only its newest content.
         let publisher = (owner != self.me).then_some((owner, false));
         let wanted = FetchSpec { from, publisher, purpose: Purpose::Repair, ..FetchSpec::of(root) };
+
         self.fetch_content(&wanted).await?;
         info!(cid = %root, "damaged content has been repaired");
         Ok(())

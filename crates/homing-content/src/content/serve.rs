@@ -77,11 +77,14 @@ async fn serve(
         slots.uploads.take(peer).and_then(|it| Some((it, role.serving.try_acquire().ok()?)));
     stream.allow_lanes();
     let first = read_request(stream).await?.ok_or(ErrorKind::UnexpectedEof)?;
+
+    // A version to keep has slots of its own, so it must not occupy one for uploads.
     if let Some(keep) = first.keep {
         drop(permit);
         let permit = slots.versions.take(peer).zip(slots.all_versions.try_acquire().ok());
         return role.answer_keep(lent, first.cid, *keep, permit.is_some()).await;
     }
+
     if let Some(theirs) = &first.audience {
         drop(permit);
         return role.answer_swap(stream, theirs).await;
@@ -96,6 +99,7 @@ async fn serve(
         }
         return role.answer_recall(stream, owner, first.name).await;
     }
+
     let root = first.within.unwrap_or(first.cid);
     role.record_content(stream, "fetch", Some(root), role.label_naming(root)).await;
     if permit.is_none() {
@@ -114,6 +118,8 @@ async fn upload(role: &Arc<Content>, stream: &mut Stream, first: Request) -> io:
     {
         requests.push(request);
     }
+
+    // The publisher is asked before the crowd, so that a peer who gets nothing takes no seat.
     let content = requests.iter().map(|request| request.cid).collect();
     let ask = Ask { peer, endpoint: stream.endpoint(), within, content, kept_for: None };
     let publisher = match role.clear(&ask).await {
@@ -123,10 +129,13 @@ async fn upload(role: &Arc<Content>, stream: &mut Stream, first: Request) -> io:
             return stream.finish(IDLE_TIMEOUT).await;
         }
     };
+
     let seat = match crowd.map(|crowd| role.crowds.enter(crowd, peer)) {
         Some(None) => return refuse(stream, QUEUED).await,
         seat => seat.flatten(),
     };
+
+    // An upload can take long, and the publisher may change its mind meanwhile.
     let on_sent = |bytes| seat.iter().for_each(|seat| seat.note_sent(bytes));
     tokio::select! {
         sent = send(role, stream, requests, publisher, on_sent) => sent?,
@@ -182,6 +191,7 @@ pub(super) async fn send(
         let peer = stream.peer();
         source = Some(role.source(publisher, peer).await.map_err(io::Error::other)?);
     }
+
     let (pieces, mut made) = pipe();
     let content = role.clone();
     let encoding = tokio::task::spawn_blocking(move || {
@@ -200,12 +210,15 @@ pub(super) async fn send(
         }
         to.flush()
     });
+
+    // If this loop fails, the pipe closes, and that stops the thread too.
     while let Some(piece) = made.recv().await {
         let bytes = piece.len() as u64;
         timeout(IDLE_TIMEOUT, stream.write_piece(piece)).await??;
         role.counts.served_bytes.add(bytes);
         on_sent(bytes);
     }
+
     encoding.await.map_err(io::Error::other)?
 }
 

@@ -74,26 +74,34 @@ impl Files {
         let mut attempts: BTreeMap<Key, Attempts> = BTreeMap::new();
         let mut running: JoinSet<Outcome> = JoinSet::new();
         let mut fetching: BTreeMap<Id, Key> = BTreeMap::new();
+
         loop {
             let Ok(mut offers) = self.dialer.agent.query(offers).await else { return };
             // A file whose offer a crash has lost would be downloaded twice.
             let Ok(()) = self.dialer.agent.saved(Subject::Messages).await else { return };
+
             let unasked = self.config.unasked_bytes_max;
             let offered = offers.len();
             self.message_state.keep_wanted(&mut offers, unasked);
-            attempts.retain(|key, a| a.running || offers.iter().any(|o| key_of(o) == *key));
+            attempts.retain(|key, attempt| {
+                attempt.running || offers.iter().any(|offer| key_of(offer) == *key)
+            });
             report(&self.dialer.health, &attempts, offered - offers.len());
+
             for offer in &offers {
                 if running.len() >= FETCHED_MAX {
                     break;
                 }
-                if attempts.iter().any(|((from, _), a)| a.running && *from == offer.from) {
+
+                // One download for each peer keeps a single sender from taking every slot.
+                if attempts.iter().any(|((from, _), other)| other.running && *from == offer.from) {
                     continue;
                 }
                 let attempt = attempts.entry(key_of(offer)).or_default();
                 if attempt.retry_at > self.dialer.agent.clock.mono() {
                     continue;
                 }
+
                 attempt.running = true;
                 let (files, key, offer) = (self.clone(), key_of(offer), offer.clone());
                 let was_blocked = attempt.blocked.is_some();
@@ -101,6 +109,8 @@ impl Files {
                     running.spawn_boxed(async move { fetch(&files, &offer, was_blocked).await });
                 fetching.insert(task.id(), key);
             }
+
+            // Without offers there is nothing to retry, so an idle agent sets no timer.
             let idle = offers.is_empty() && running.is_empty();
             tokio::select! {
                 Some(joined) = running.join_next_with_id() => {
@@ -183,6 +193,7 @@ async fn fetch(files: &Files, message: &Incoming, was_blocked: bool) -> Outcome 
     if files.dialer.agent.clock.now().wall.since(message.received) > GIVE_UP {
         return Outcome::Failed(Verdict::GaveUp);
     }
+
     let home = files.home.clone();
     let ((from, id), size) = (key_of(message), offer.size);
     let opened = blocking(move || {
@@ -194,11 +205,14 @@ async fn fetch(files: &Files, message: &Incoming, was_blocked: bool) -> Outcome 
         Ok(inbox_dir) => Arc::new(inbox_dir),
         Err(error) => return Outcome::Blocked(error),
     };
+
     if was_blocked {
         // Ending this attempt clears the condition on both sides before a long download starts.
         files.report_download((from, id), Err(Verdict::Accepted)).await;
         return interrupted(&"the download was blocked", true);
     }
+
+    // An error from the operating system is taken to be the disk's, and any other the peer's.
     let mut progress = false;
     match attempt(files, message, &offer, &inbox_dir, &mut progress).await {
         Ok(ended) => ended,
@@ -222,6 +236,7 @@ async fn attempt(
     let (dir, size) = (inbox_dir.clone(), offer.size);
     let (file, mut sha256, start) = blocking(move || dir.partial(from, id, size)).await?;
     let mut at = start;
+
     if at < size {
         let service = Service::FILES.parse().expect("a service name");
         let connected = files.dialer.connect(&from.to_string(), &service, CONNECT_TIMEOUT).await;
@@ -230,11 +245,13 @@ async fn attempt(
         let request = [&id.0[..], &at.to_be_bytes()].concat();
         stream.write_all(&request).await?;
         stream.shutdown().await?;
+
         match timeout(IDLE_TIMEOUT, stream.read_u8()).await?? {
             ANSWER_BYTES => {}
             ANSWER_CHANGED => return Ok(give_up(inbox_dir, from, id, Verdict::Changed)),
             _ => return Ok(give_up(inbox_dir, from, id, Verdict::GaveUp)),
         }
+
         let mut to = tokio::fs::File::from_std(file.try_clone()?);
         let mut buffer = vec![0; CHUNK_BYTES];
         let clock = files.dialer.agent.clock;
@@ -245,11 +262,16 @@ async fn attempt(
             if read == 0 {
                 return Ok(interrupted(&"the sender closed the stream early", *progress));
             }
+
+            // The flush brings out a disk's error, which tokio would report only with a later
+            // write.
             to.write_all(&buffer[..read]).await?;
             to.flush().await?;
             sha256.update(&buffer[..read]);
             at += read as u64;
             *progress = at - start >= PROGRESS_BYTES;
+
+            // A sender that trickles must not keep one of the few slots.
             if at >= pace.1 {
                 pace = (clock.mono().after(PACE), at + PACE_BYTES);
             } else if clock.mono() > pace.0 {
@@ -257,6 +279,7 @@ async fn attempt(
             }
         }
     }
+
     if *sha256.finalize() != offer.sha256 {
         // The partial file may be corrupt or from another version, so start over.
         inbox_dir.discard(from, id);
@@ -265,6 +288,8 @@ async fn attempt(
             _ => interrupted(&"the partial download was corrupt", false),
         });
     }
+
+    // The bytes are on the disk before the file gets its final name.
     let (dir, offer) = (inbox_dir.clone(), offer.clone());
     let path = blocking(move || {
         file.sync_all()?;

@@ -107,6 +107,7 @@ fn inspect(
     if !path.is_absolute() || name.len() > FILE_NAME_BYTES_MAX {
         return refuse("the path must be absolute and the name at most 255 bytes".into());
     }
+
     let inspected = (|| {
         // Do not block on a FIFO that has no writer.
         let mut options = OpenOptions::new();
@@ -118,20 +119,26 @@ fn inspect(
         if before.len() > OFFERED_BYTES_MAX {
             return Err(io::Error::other("it exceeds the size limit of 1 PiB"));
         }
+
         let secret = secrets.in_file(&path.canonicalize()?, &file)?;
         let sha256 =
             hash(&mut CancellableReader { file: &file, wanted }, before.len())?.finalize().into();
         Ok::<_, io::Error>((secret, before, sha256, file.metadata()?))
     })();
+
     let (before, sha256, after) = match inspected {
         Ok((None, before, sha256, after)) => (before, sha256, after),
         Ok((Some(secret), ..)) => return Err(secret.refusal(text, "sent")),
         Err(error) => return refuse(error.to_string()),
     };
+
+    // The hash of a file that changed meanwhile would fail only at the receiver, after the whole
+    // transfer.
     let modified_ns = modified_ns(&after);
     if (before.len(), self::modified_ns(&before)) != (after.len(), modified_ns) {
         return refuse("it changed while it was being read".into());
     }
+
     let offer = FileOffer { name: name.to_owned(), size: after.len(), sha256 };
     Ok((cbor::encode(&offer), FileSource { path: text.to_owned(), modified_ns }))
 }

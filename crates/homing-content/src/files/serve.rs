@@ -66,6 +66,7 @@ async fn serve(files: &Files, mut stream: Stream) -> io::Result<()> {
     let (id, offset) = request.split_at(16);
     let id = MessageId(id.try_into().expect("16 bytes"));
     let offset = u64::from_be_bytes(offset.try_into().expect("8 bytes"));
+
     let Some((offer, source)) = files.sent_file(stream.peer(), id).await? else {
         return answer(stream, ANSWER_UNKNOWN).await;
     };
@@ -73,6 +74,7 @@ async fn serve(files: &Files, mut stream: Stream) -> io::Result<()> {
         info!(peer = %stream.peer().fmt_short(), "a file that was offered has changed");
         return answer(stream, ANSWER_CHANGED).await;
     };
+
     file.seek(SeekFrom::Start(offset)).await?;
     stream.write_all(&[ANSWER_BYTES]).await?;
     let mut at = offset;
@@ -87,6 +89,7 @@ async fn serve(files: &Files, mut stream: Stream) -> io::Result<()> {
         at += read as u64;
         files.message_state.note_fetched(id, at);
     }
+
     stream.finish(IDLE_TIMEOUT).await
 }
 

@@ -91,15 +91,20 @@ impl Batch {
             } else {
                 store.partial(shelf, blob)?.missing().map_err(|e| unstored(&e))?
             };
+
+            // What an earlier attempt has left counts as progress, but is not credited to any
+            // holder.
             let lacking = bytes_in(&missing, blob.size);
             missing_bytes += lacking;
             tally.lock().skip(blob.size - lacking);
+
             row.extend(missing.iter().map(|(from, to)| (start + from, start + to)));
             let missing_groups = missing.iter().map(|(from, to)| to - from).sum();
             let state = Mutex::new(ItemState { missing_groups, ..ItemState::default() });
             items.push(Item { blob, start, is_fresh, state });
             start += groups(blob.size);
         }
+
         merge(&mut row);
         let plan = Mutex::new(Plan::new(row));
         Ok(Self {
@@ -173,13 +178,17 @@ impl Batch {
         let end_of =
             |want: &Want| self.items[want.index].start + want.groups.last().map_or(0, |it| it.1);
         let last = wants.last().map(end_of);
+
         for want in wants {
             if answers.size()? != want.blob.size {
                 return Err(FetchError::Invalid("reported inconsistent sizes".into()));
             }
+
+            // If the item is complete already, other holders have overtaken this one.
             let Some(target) = self.open(want.index).map_err(FetchError::Fatal)? else {
                 return Ok(());
             };
+
             let mut sink = Sink::new(target.clone());
             let mut flushed = clock::since_boot();
             let keep = |item: Option<BaoContentItem>| {
@@ -190,9 +199,14 @@ impl Batch {
                 {
                     return Ok(true);
                 }
+
+                // The plan moves on only by what has been flushed.
                 flushed = clock::since_boot();
                 let end = self.items[want.index].start + sink.flush().map_err(fatal)?;
                 self.note_written(&target, want.blob);
+
+                // A share also closes at its own last group, and then the end of the answer is
+                // still checked.
                 let mut plan = self.plan.lock();
                 let stored = plan.advance(share, end);
                 let is_taken_over = !plan.is_open(share) && Some(end) != last;
@@ -204,6 +218,7 @@ impl Batch {
                 return Ok(());
             }
         }
+
         answers.end()
     }
 

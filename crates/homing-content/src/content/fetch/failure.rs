@@ -19,11 +19,13 @@ pub(super) async fn of_all(
         Code::PeerOffline => 2,
         _ => 1,
     };
+
     let cid = wanted.cid;
     let mut withheld = None;
     let mut reasons = Vec::new();
     let mut code = Code::NotFound;
     let mut culprit = None;
+
     for (holder, miss) in misses {
         let is_one_peers = matches!(miss, FetchError::Interrupted(_) | FetchError::Unavailable(..));
         if let FetchError::Withheld(code) = miss {
@@ -36,10 +38,14 @@ pub(super) async fn of_all(
             culprit = is_one_peers.then_some(holder);
         }
     }
+
     // Only the publisher can change that, and waiting for it to return would not.
-    if let Some(denial) = withheld.filter(|_| fetched == 0) {
+    if fetched == 0
+        && let Some(denial) = withheld
+    {
         (code, culprit) = (denial, wanted.publisher.map(|(id, _)| id.to_string()));
     }
+
     let message = match (code, fetched) {
         (_, 1..) => format!("the download of {cid} is incomplete"),
         (Code::NotFound, _) => format!("none of the peers asked has {cid}"),
@@ -50,6 +56,8 @@ pub(super) async fn of_all(
     } else {
         reasons.join("; ")
     };
+
+    // A hint names a peer only if the failure is down to that one.
     let peer = match culprit {
         Some(holder) => argument_for(role, &holder).await,
         None if withheld.is_some() => "PUBLISHER".to_owned(),
@@ -74,6 +82,7 @@ pub(super) async fn of_all(
             format!("name a peer that has it with --from PEER; to list your peers: {HOMING} status")
         }
     };
+
     ApiError::new(code, message).why(why).hint(hint)
 }
 

@@ -136,9 +136,11 @@ impl<'a> Holders<'a> {
         is_large: bool,
         ask: &(impl Fn(String) -> F + Sync),
     ) -> Result<T, ApiError> {
+        // A lent stream has only one holder behind it.
         if self.lent.is_some() {
             return ask(String::new()).await.map_err(failure::of_lender);
         }
+
         let sources = self.sources.get_or_try_init(|| self.first_sources()).await?;
         let mut running = FuturesUnordered::new();
         let mut search = std::pin::pin!(Fuse::terminated());
@@ -146,6 +148,7 @@ impl<'a> Holders<'a> {
         let mut next_search = began.after(SEARCH_PAUSE);
         let mut fetched = self.fetched();
         let mut last_news = began;
+
         loop {
             let now = self.role.mono();
             if self.fetched() > fetched {
@@ -153,6 +156,7 @@ impl<'a> Holders<'a> {
                 last_news = now;
                 sources.lock().on_progress(now);
             }
+
             // A holder that has gone must not hold the others up until its call times out.
             let is_stuck = now.since(last_news) >= HEDGE_AFTER;
             let width = if is_large || is_stuck { SOURCES_MAX } else { 1 };
@@ -161,15 +165,20 @@ impl<'a> Holders<'a> {
                 self.role.counts.asked.add(1);
                 running.push(ask(holder.clone()).map(|outcome| (holder, outcome)));
             }
+
             if running.is_empty() && sources.lock().is_hopeless(now, |it| self.has_served(it)) {
                 let misses = sources.lock().misses();
                 return Err(failure::of_all(self.role, self.wanted, fetched, misses).await);
             }
+
+            // Other readers become holders meanwhile. The longer a download takes, the less often
+            // the trackers are asked for them.
             if running.len() < SOURCES_MAX && search.is_terminated() && now >= next_search {
                 next_search =
                     now.after((now.since(began) / 16).clamp(SEARCH_PAUSE, SEARCH_PAUSE_MAX));
                 search.set(self.listed().fuse());
             }
+
             tokio::select! {
                 Some((holder, outcome)) = running.next() => match outcome {
                     Ok(done) => {
@@ -202,10 +211,15 @@ impl<'a> Holders<'a> {
             // No relay says who holds what, so any member may be a keeper.
             None => (Vec::new(), self.role.running_members().await),
         };
+
+        // Among the trusted peers, a linked one costs no dial, and one that was seen lately is the
+        // likeliest to run.
         let now = agent.now();
         let mut peers = agent.query(move |agent| agent.peers(now)).await?;
         peers.retain(|peer| peer.trust.relation.is_trusted());
         peers.sort_by_key(|peer| (peer.links.is_empty(), std::cmp::Reverse(peer.last_seen)));
+
+        // The holders that the request names come first.
         let mut sources = Sources::new(now.mono);
         for text in &self.wanted.from {
             let holder = match self.role.present_holder(text).await {
@@ -219,6 +233,8 @@ impl<'a> Holders<'a> {
             };
             sources.add(now.mono, holder, Reason::Named);
         }
+
+        // A publisher that has not answered may be away, so it comes after the listed holders.
         let publisher = |has_answered| {
             let matching = self.wanted.publisher.filter(|(_, it)| *it == has_answered);
             matching.map(|(id, _)| (id, Reason::Publisher))
@@ -228,6 +244,7 @@ impl<'a> Holders<'a> {
         for (id, reason) in others.chain(known.map(|id| (id, Reason::Known))) {
             sources.add(now.mono, id.to_string(), reason);
         }
+
         Ok(Mutex::new(sources))
     }
 
@@ -250,19 +267,24 @@ impl<'a> Holders<'a> {
         // A reader that can find other readers lets a holder make it wait for them.
         let crowd = (is_large && *self.has_tracker.lock()).then_some(self.wanted.cid);
         let mut channel = Some(self.connect(holder).await?);
+
         // Work is taken from another holder only for one that is known to serve.
         if batch.plan.lock().is_shared()
             && let Some(channel) = channel.take()
         {
             self.probe(channel, batch.sample().cid, None, crowd).await?;
         }
+
         let mut groups_min = SHARE_GROUPS_MIN;
         while !batch.plan.lock().is_complete() {
+            // If no share is worth taking, the other holders get time to finish. After that, even a
+            // single group is taken from them.
             let Some((share, ranges)) = batch.plan.lock().assign(groups_min) else {
                 sleep(SHARE_PATIENCE).await;
                 groups_min = 1;
                 continue;
             };
+
             let wants = batch.wants(&ranges);
             let requests: Vec<_> = wants
                 .iter()
@@ -279,6 +301,8 @@ impl<'a> Holders<'a> {
                 };
                 self.exchange(channel, requests, store).await
             };
+
+            // The share is released after a failure too, so that another holder can take it.
             let came = came.await;
             batch.plan.lock().release(share);
             came?;

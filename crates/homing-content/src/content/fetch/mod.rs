@@ -81,11 +81,14 @@ impl Content {
         lent: Option<&tokio::sync::Mutex<Stream>>,
     ) -> Result<FetchSummary, ApiError> {
         self.presume_origins().await;
+
+        // Downloads of the same content write to the same partial files, so they take turns.
         let download = self.download(wanted.cid);
         let _gate = download.gate.lock().await;
         *download.progress.lock() = Progress::default();
         let tally = Tally { download: download.clone(), done: FetchSummary::default() };
         let tally = Arc::new(Mutex::new(tally));
+
         let holders = Holders::new(self, wanted, tally.clone(), lent);
         let lease = self.store.lease();
         // What goes to a destination is verified on its way there.
@@ -102,12 +105,16 @@ impl Content {
             rereads,
         };
         let outcome = fetch.run().await;
+
+        // Only a fetch that lacked something has taken a permit, and only that is a download.
         let done = fetch.tally.lock().done.clone();
         if fetch.permit.is_some() {
             self.counts.fetched_bytes.add(done.fetched);
             self.counts.blamed.add(done.blamed.len() as u64);
             if outcome.is_ok() { &self.counts.fetched } else { &self.counts.failed }.add(1);
         }
+
+        // The lease ends first, or the upkeep would find this content still protected.
         drop(fetch);
         self.changed.notify_one();
         outcome.map(|()| done)
@@ -131,6 +138,7 @@ impl<'a> Fetch<'a> {
     async fn obtain(&mut self) -> Result<Option<Destination>, ApiError> {
         let cid = self.wanted.cid;
         self.fetch_top().await?;
+
         let load = move |store: &Arc<Store>| {
             Manifest::load(&store.shelves, cid).map_err(|e| unreadable(&e))
         };
@@ -138,6 +146,9 @@ impl<'a> Fetch<'a> {
             Some(manifest) => self.fetch_folder(manifest).await?,
             None => None,
         };
+
+        // The store's copy must be durable before the book calls it complete, unless it is only a
+        // cache for the destination.
         let label = self.wanted.label.clone();
         let (source, me) = (self.find_source().await?, self.role.me);
         let is_cache = destination.is_some();
@@ -158,6 +169,7 @@ impl<'a> Fetch<'a> {
                 })
             })
             .await?;
+
         self.role.note_damage(cid, false);
         // Waiting readers can start while the destination is written.
         self.role.changed.notify_one();
@@ -179,6 +191,8 @@ impl<'a> Fetch<'a> {
     /// Gets the file or manifest that the CID names. Its last group comes first and proves its size.
     async fn fetch_top(&mut self) -> Result<(), ApiError> {
         let cid = self.wanted.cid;
+
+        // The lease comes before the look, so that what is found intact is not removed meanwhile.
         self.role.store.protect(&self.lease, [cid]);
         let condition = self.conditions(vec![cid], self.wanted.purpose == Purpose::Use).await?[0];
         let (size, proof) = if let Condition::Intact { size } = condition {
@@ -188,15 +202,18 @@ impl<'a> Fetch<'a> {
             let (size, peer, items) = self.holders.prove_size().await?;
             (size, Some((peer, items)))
         };
+
         self.check_size(size)?;
         self.tally.lock().done.size = size;
         if self.wanted.purpose != Purpose::Repair {
             let label = self.wanted.label.clone();
             self.role.with_store(move |store| store.expect(label.as_ref(), cid)).await?;
         }
+
         let Some((peer, items)) = proof else {
             return self.role.with_store(move |it| it.promote(cid).map_err(|e| unstored(&e))).await;
         };
+
         self.note_audience().await?;
         self.tally.lock().begin(size);
         self.is_last_step = size > MANIFEST_BYTES_MAX;

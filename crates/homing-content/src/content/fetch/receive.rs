@@ -74,6 +74,9 @@ impl Channel<'_> {
             Self::Dialled(stream) => (stream, false),
             Self::Lent(stream) => (stream, true),
         };
+
+        // A lent stream goes on afterwards, so a count says where the requests end. A dialled one
+        // says that by closing its side.
         let mut bytes = if is_lent { frame(&Step::asking(requests.len())) } else { Vec::new() };
         bytes.extend(requests.iter().flat_map(frame));
         let sending = async {
@@ -81,6 +84,7 @@ impl Channel<'_> {
             if is_lent { Ok(()) } else { stream.shutdown().await }
         };
         timeout(STALL_MAX, sending).await.map_err(io::Error::from)??;
+
         let (pieces, arriving) = pipe();
         let decoding = tokio::task::spawn_blocking(move || {
             read(&mut Answers { from: PipeReader::new(arriving), is_lent })
@@ -89,7 +93,11 @@ impl Channel<'_> {
             passed = pass_on(clock, stream, &pieces) => passed,
             () = pieces.closed() => Ok(()),
         };
+
+        // Closing the pipe ends a reader that still waits for bytes.
         drop(pieces);
+
+        // The reader sees only that the bytes have ended; the stream's error says why.
         match (decoding.await.map_err(|_| FetchError::Fatal(stopping()))?, passed) {
             (Err(FetchError::Interrupted(_)), Err(error)) => Err(error.into()),
             (Err(FetchError::Withheld(code)), _) => {

@@ -112,11 +112,13 @@ impl<'a> Plan<'a> {
                 format!("the folder has {}, which is left from an interrupted fetch", shown(&path));
             return Err(io::Error::new(ErrorKind::InvalidData, why));
         }
+
         let blob = match entry.body {
             Body::Directory => None,
             Body::Inline(bytes) => Some(Blob { cid: id_of(bytes), size: bytes.len() as u64 }),
             Body::Stored(blob) => Some(blob),
         };
+
         let found = self.take_present(&path, blob.is_none())?;
         let file = match blob {
             Some(blob) => {
@@ -129,6 +131,7 @@ impl<'a> Plan<'a> {
                 None
             }
         };
+
         self.placed.entries.insert(path, file);
         Ok(())
     }
@@ -162,6 +165,7 @@ impl<'a> Plan<'a> {
     ) -> io::Result<FileStamp> {
         let path = key(entry.path);
         let local = inside(self.root, &path);
+
         if let Some(found) = &found {
             let is_equal = self.is_equal(&path, found, blob);
             let has_mode = (found.mode() & 0o100 != 0) == entry.is_executable
@@ -169,6 +173,7 @@ impl<'a> Plan<'a> {
             if is_equal && has_mode {
                 return Ok(FileStamp::of(found));
             }
+
             if !is_equal && self.overwrite == Overwrite::Fetched {
                 self.check_unedited(&path, found)?;
                 if !self.may_replace(&path) {
@@ -177,12 +182,15 @@ impl<'a> Plan<'a> {
             }
             self.staging_of(&path)?.hold(&local, found);
         }
+
         let to = self.stage(&path, blob.size)?;
         let file = self.create(entry, blob, &to)?;
+
         if let Some(found) = found.filter(Metadata::is_file) {
             let mode = next_mode(found.mode(), entry.is_executable);
             adopt_access(&file, &found, masked(mode, entry.umask))?;
         }
+
         let written = file.metadata()?;
         if written.len() != blob.size {
             let why = format!("the manifest has the wrong size for {}", shown(&path));
@@ -281,6 +289,7 @@ impl<'a> Plan<'a> {
     pub(super) fn finish(&mut self) -> io::Result<(Vec<Step>, Vec<String>)> {
         self.check_exact()?;
         self.check_contested()?;
+
         let (mut steps, mut last) = (Vec::new(), Vec::new());
         let (mut kept, mut removed) = (Vec::new(), Vec::new());
         // In this order, a directory follows its contents.
@@ -293,16 +302,21 @@ impl<'a> Plan<'a> {
                 kept.extend((!found.is_dir()).then_some(path));
                 continue;
             }
+
             removed.extend((!found.is_dir()).then_some(path));
             // The others go last, so that a directory is never empty on the way.
             let list = if is_obstacle { &mut steps } else { &mut last };
             list.push(Step::removal(inside(self.root, path), found));
         }
+
+        // An obstacle has to go before an entry can move into its place.
         steps.append(&mut self.moves);
         steps.append(&mut last);
+
         for staging in self.stagings.values() {
             staging.sync()?;
         }
+
         if self.overwrite != Overwrite::All {
             self.placed.keep_beside(std::mem::take(&mut self.others));
         }

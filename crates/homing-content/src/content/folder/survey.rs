@@ -33,16 +33,22 @@ impl Survey {
                 Err(e) if e.kind() == ErrorKind::PermissionDenied && !dir.is_empty() => continue,
                 entries => entries?,
             };
+
             let separator: &[u8] = if dir.is_empty() { b"" } else { b"/" };
             for entry in entries {
                 let entry = entry?;
                 let path = [&dir, separator, entry.file_name().as_bytes()].concat();
+
+                // Taking a staging directory and dropping it discards what is in it.
                 if entry.file_name() == STAGING && !own.is_at(&entry.path()) {
                     drop(Staging::within(&inside(root, &dir))?);
                 }
-                let Some(found) = entry.metadata().ok().filter(|_| !is_reserved(&path)) else {
+
+                if is_reserved(&path) {
                     continue;
-                };
+                }
+                let Ok(found) = entry.metadata() else { continue };
+
                 if found.is_dir() && !is_lost_and_found(&entry.path()) {
                     survey
                         .volumes
@@ -52,6 +58,7 @@ impl Survey {
                 survey.entries.insert(path.into(), found);
             }
         }
+
         Ok(survey)
     }
 

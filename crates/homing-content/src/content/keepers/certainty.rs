@@ -178,14 +178,19 @@ impl Content {
         let now = self.dialer.agent.now();
         let look = move |agent: &homing_core::Agent| (agent.fleets(now), agent.remembered_since());
         let (fleets, since) = self.dialer.agent.query(look).await?;
+
+        // Without a relay nobody can say, unless the fleet was founded in this very home.
         let is_origin = |fleet: &FleetView| fleet.administered && self.settings.is_first_home;
         if !fleets.is_empty() && fleets.iter().all(|it| it.synced == 0 && !is_origin(it)) {
             return Ok(Some(Doubt::NoRelay));
         }
+
+        // No earlier host has published with a key that was made here.
         let has_older = self.may_have_older().await?;
         if self.settings.is_first_home && !has_older {
             return Ok(None);
         }
+
         let is_untracked = recall.is_none();
         if is_untracked && since > Wall(0) {
             return Ok(Some(Doubt::Slow));
@@ -194,10 +199,13 @@ impl Content {
         if is_untracked && fleets.iter().any(|it| !it.ledger.relays().is_empty()) {
             return Ok(Some(Doubt::NoRelay));
         }
+
         let Recall { answered, silent, .. } = recall.unwrap_or_default();
         if !silent.is_empty() {
             return Ok(Some(self.away(&silent).await));
         }
+
+        // Where the relays' word has gaps, the members that are away have to speak for themselves.
         let has_gaps = is_untracked || self.settings.had_theft || has_older;
         for fleet in &fleets {
             if let Some(doubt) = self.doubt_in(fleet, &answered, since, has_gaps).await {

@@ -57,16 +57,20 @@ impl Content {
                 .map(|it| agent.reference_state().views_with_value(now, &it))
         };
         let mut views = self.dialer.agent.query(look).await?.concat();
+
         let inherited = if views.is_empty() { self.earlier_view_with(cid).await? } else { None };
         // This host's store says nothing about what an earlier one has had.
         let was_kept = inherited.as_ref().is_some_and(|view| self.has_keepers(view));
         views.extend(inherited);
+
+        // Only a reference that has its full number of versions can have dropped one.
         let was_stored = |view: &ReferenceView| {
             let ReferenceKey::Bound { name, .. } = &view.key else { return false };
             let entry =
                 self.store.read_book(|book| book.get(&Label::Own(name.to_string())).cloned());
             entry.is_some_and(|it| it.versions.len() >= VERSIONS_KEPT)
         };
+
         if views.is_empty() {
             return Ok(None);
         }
@@ -82,6 +86,7 @@ impl Content {
             .why(format!("a reference keeps its last {VERSIONS_KEPT} versions"))
             .hint("fetch it from a peer that has it, or publish it again with --file"));
         }
+
         Ok(views.iter().find_map(|view| Some(self.signed(view)?.keepers)))
     }
 
@@ -130,6 +135,7 @@ impl Content {
         else {
             return Ok(());
         };
+
         let label = Label::Own(name.to_string());
         let content = content_of(reference);
         let is_withdrawn = reference.is_withdrawn();
@@ -145,10 +151,13 @@ impl Content {
             })
         })
         .await?;
+
         if is_withdrawn {
             // A keeper that misses the withdrawal gets it once its list shows that.
             self.recovery.lock().lists.clear();
         }
+
+        // Without a time of its last start, the upkeep of this version is due at once.
         self.copies.with(name.as_str(), |it| {
             it.started = None;
             if let Some(chosen) = chosen {
@@ -319,8 +328,12 @@ impl Content {
         let name = &version.name;
         let Some(ends) = version.reference.as_ref().map(|it| it.record.ends()) else { return };
         let value = value_of(&version);
+
         let asked = self.mono();
         let listed = self.holders_of(Subject::Copy(version.owner, name, version.content)).await;
+
+        // A copy stops counting once the trackers do not list it, but a new one gets time to be
+        // announced. If no tracker has answered, the keeper's word lasts only for a while.
         let now = self.mono();
         let (holders, is_resting) = self.copies.with(name, |it| {
             let mut holders = BTreeSet::new();
@@ -335,22 +348,27 @@ impl Content {
                     |held: &Held| held.value == value && held.ends == ends && is_checked(held);
                 holders.extend(state.as_ref().is_some_and(is_current).then_some(*id));
             }
+
             // What a keeper has refused is not tried at every count.
             let is_refused = it.problem.as_ref().is_some_and(|(tried, keepers, error)| {
                 *tried == value && *keepers == version.keepers && !error.retryable
             });
             (holders, is_refused && now.since(it.tried) < RECHECK_PAUSE)
         });
+
         let Some(_turn) = turn.try_lock().ok().filter(|_| !is_resting) else {
             // The next round looks again, because the version that has the turn may be an earlier one.
             return self.copies.with(name, |it| it.started = it.started.filter(|_| is_resting));
         };
+
+        // Members that have a copy are preferred, so that the content does not move without need.
         let mut preferred = self.copies.chosen(name);
         preferred.extend(listed.into_iter().flatten());
         let groups = self.groups(&version, &preferred).await;
         let outcome = self.spread(&version, groups, &holders, &Meter::default()).await;
         let has_news = outcome.holders != holders;
         self.record(&version, outcome, &holders);
+
         // A later version may have been published meanwhile.
         if has_news {
             self.changed.notify_one();
@@ -369,6 +387,8 @@ impl Content {
             if it.keepers.values().flatten().any(is_later) {
                 return;
             }
+
+            // A keeper that was not asked keeps the time of its last confirmation.
             let mut before = std::mem::take(&mut it.keepers);
             it.keepers.extend(outcome.lacking.into_iter().map(|id| (id, None)));
             for id in outcome.holders {
@@ -379,6 +399,7 @@ impl Content {
                 };
                 it.keepers.insert(id, state);
             }
+
             // A keeper that holds only the record has all there is of a plain value.
             let is_needless = |error: &ApiError| {
                 version.content.is_none()

@@ -28,11 +28,13 @@ impl Content {
                     .retain(|refused, (at, _)| refused != label && now.since(*at) < RESTING_PAUSE);
             });
         };
+
         let (Label::Kept(Some(owner), name), Code::LimitReached | Code::DiskFull) =
             (label, error.code)
         else {
             return;
         };
+
         let text = format!("{}/{name}: {}", self.label(*owner).await, error.message_with_cause());
         self.edit_refusals(|all| {
             if all.own.len() >= SHOWN_MAX && !all.own.contains_key(label) {
@@ -40,6 +42,7 @@ impl Content {
             }
             all.own.insert(label.clone(), (now, text));
         });
+
         let has_record = self.known(*owner, name).await.is_some();
         let label = label.clone();
         let _ = self

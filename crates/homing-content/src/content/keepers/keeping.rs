@@ -100,6 +100,7 @@ impl Content {
             let admitted = (label.clone(), is_owners.then(|| version.keepers.clone()));
             self.with_store(move |store| store.edit_book(|book| admit(book, admitted))?).await?;
         }
+
         let mut has_content = Ok(());
         if let Some(cid) = version.content {
             // An owner that waits offers its version unsigned, and then every byte is read again.
@@ -111,15 +112,18 @@ impl Content {
             let offered =
                 FetchSpec { publisher: Some((version.owner, is_owners)), ..wanted.clone() };
             has_content = self.fetch_over(&offered, Some(lent)).await.map(drop);
+
             if !is_owners {
                 has_content.clone()?;
                 self.note_keepers(&label, version).await?;
             }
+
             // An owner that has moved may know a version that only its other keepers have.
             if has_content.as_ref().is_err_and(|error| error.code == Code::NotFound) {
                 has_content = self.fetch_content(&wanted).await.map(drop);
             }
         }
+
         if let Some(reference) = &version.reference {
             let latest = self.adopt(key, reference).await?;
             self.note_record(&label, &latest).await?;
@@ -127,6 +131,7 @@ impl Content {
                 return Err(ApiError::new(Code::StaleSequence, "it has a later version"));
             }
         }
+
         self.announce_version(Some(version.owner)).await;
         has_content
     }
@@ -246,6 +251,8 @@ impl Content {
             .collect();
         kept.retain(|(label, _, it)| !it.is_withdrawn() || is_stored(label));
         kept.sort_by_key(|(.., it)| Reverse(it.record.sequence));
+
+        // A duty without a time is running, and must not be started a second time.
         let labels: BTreeSet<_> = kept.iter().map(|(label, ..)| label.clone()).collect();
         let mut duties = self.duties.0.lock();
         duties.retain(|label, _| labels.contains(label));
@@ -263,6 +270,8 @@ impl Content {
                 _ => {}
             }
         }
+
+        // A new version has no time, so it sorts before the routine looks.
         due.sort_by_key(|(at, ..)| *at);
         for (_, rank, label, key, reference) in due.into_iter().take(2 * TENDED_MAX) {
             duties.insert(label.clone(), None);
@@ -291,10 +300,13 @@ impl Content {
             self.stop_keeping(&key).await?;
             return Ok(Duration::MAX);
         }
+
         let Some(cid) = content_of(&reference) else { return Ok(RECHECK_PAUSE) };
         if !reference.stands(self.dialer.agent.now().wall) {
             return Ok(RECHECK_PAUSE);
         }
+
+        // A reference with a list of keepers was handed to this agent.
         if let (
             Some(Entry { keepers: Some(keepers), versions, current, .. }),
             ReferenceKey::Bound { owner, name },
@@ -308,6 +320,7 @@ impl Content {
                 }
                 self.fetch_to_keep(&label, Some(owner), cid).await?;
             }
+
             self.note_record(&label, &reference).await?;
             let (name, reference) = (name.to_string(), Some(reference));
             self.replace_lost_copies(&Version {
@@ -320,12 +333,15 @@ impl Content {
             .await?;
             return Ok(2 * UPKEEP_PAUSE);
         }
+
+        // This agent has volunteered for any other, so it has to fetch each version itself.
         let is_whole = self.has_all(cid).await;
         let owner = reference.owner().map(|(owner, _)| owner);
         if !is_whole || entry.is_none_or(|entry| entry.current != Some(cid)) {
             self.fetch_to_keep(&label, owner, cid).await?;
         }
         self.note_record(&label, &reference).await?;
+
         // Members gossip only while they are linked, so a volunteer has to ask.
         if self.has_fleet().await {
             let lookup = Command::ResolveReference { key, timeout: RESOLVE_TIMEOUT };

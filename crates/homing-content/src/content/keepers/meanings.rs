@@ -97,6 +97,9 @@ impl Content {
         saved: Option<&Meaning>,
     ) -> Result<(Vec<Replica>, Meaning), ApiError> {
         let agent = &self.dialer.agent;
+
+        // A tag that has a meaning is looked up only in those fleets, even if this agent has joined
+        // another that uses the same tag.
         let saved: Vec<FleetId> = saved.map_or_default(|it| it.fleets.clone());
         let mut tags = vec![tag.clone()];
         if !saved.is_empty() {
@@ -106,6 +109,7 @@ impl Content {
             };
             tags = agent.query(in_fleets).await?;
         }
+
         let name = tag.to_string();
         let mut failure = tags.is_empty().then(|| {
             ApiError::new(Code::NotFound, format!("this agent has left the fleet of {name}"))
@@ -122,12 +126,16 @@ impl Content {
                 Err(error) => failure = Some(error),
             }
         }
+
         if members.is_empty() {
             return Err(failure.unwrap_or_else(|| {
                 ApiError::new(Code::NotFound, format!("no other member has {name}"))
                     .hint(format!("{HOMING} fleet members"))
             }));
         }
+
+        // A fleet that has failed to answer may still have the tag, so only a complete answer
+        // changes the meaning.
         let mut fleets = saved.clone();
         if saved.len() != 1 && failure.is_none() {
             let (now, tag) = (agent.now(), tag.clone());
@@ -163,6 +171,7 @@ impl Content {
         let now = self.dialer.agent.now();
         let fleets =
             self.dialer.agent.query(move |it| it.fleet_state().earlier_fleets(now)).await?;
+
         let labels: Vec<Label> = self.store.read_book(|book| {
             let all = book.entries(Group::All);
             let old = all.filter(|it| it.keepers.as_ref().is_some_and(|it| it.meanings.is_none()));
@@ -171,6 +180,7 @@ impl Content {
         if labels.is_empty() || fleets.is_empty() {
             return Ok(());
         }
+
         self.with_store(move |store| {
             store.edit_book(|book| {
                 for label in &labels {

@@ -72,6 +72,7 @@ impl Content {
         owner: NodeId,
         name: Option<&str>,
     ) -> Recall {
+        // A keeper that has sent its whole list lately is not asked for it again.
         let (asked, is_recovery) = (self.mono(), owner == self.me && name.is_none());
         let has_list = |keeper: &NodeId| {
             let sent = self.recovery.lock().lists.get(keeper).copied();
@@ -79,12 +80,14 @@ impl Content {
         };
         let (answered, keepers): (Vec<_>, Vec<_>) = keepers.into_iter().partition(has_list);
         let mut recall = Recall { answered, ..Recall::default() };
+
         let answers = join_all(keepers.iter().map(|it| self.ask_keeper(*it, owner, name))).await;
         let (mut lines, mut fresh) = (Vec::<Listed>::new(), Vec::new());
         for (keeper, answer) in keepers.into_iter().zip(answers) {
             if answer.is_some() { &mut fresh } else { &mut recall.silent }.push(keeper);
             lines.extend(answer.into_iter().flatten());
         }
+
         // The core renews a reference that it recovers, so the latest has to come first.
         lines.sort_by(|a, b| match (&a.reference, &b.reference) {
             (Some(a), Some(b)) => b.precedence(a),
@@ -99,21 +102,25 @@ impl Content {
             }
             join_all(offers).await;
         }
+
         for line in &lines {
             recall.lists.entry(line.name.clone()).or_insert_with(|| line.keepers.clone());
             if let Some(cid) = line.stored {
                 recall.stored.entry(line.name.clone()).or_insert(cid);
             }
         }
+
         if owner == self.me && !lines.is_empty() {
             self.take_back(lines).await;
         }
+
         if is_recovery {
             self.copies.discount(asked, |keeper| fresh.contains(keeper));
             let mut recovery = self.recovery.lock();
             recovery.lists.extend(fresh.iter().map(|keeper| (*keeper, asked)));
             recovery.is_done |= recall.silent.is_empty();
         }
+
         recall.answered.extend(fresh);
         recall
     }
@@ -124,10 +131,13 @@ impl Content {
         for Listed { keeper, name, reference: theirs, keepers, stored } in lines {
             let keepers = keepers.filter(|it| it.check().is_ok());
             lists.entry(Label::Own(name.clone())).or_insert_with(|| keepers.clone());
+
             match (self.known(self.me, &name).await, theirs, keepers) {
+                // The core refuses a record that a stolen key has signed.
                 (None, ..) => {
                     self.recovery.lock().disowned.insert(name);
                 }
+                // This keeper has missed the withdrawal.
                 (Some(ours), Some(theirs), keepers)
                     if ours.is_withdrawn() && !theirs.is_withdrawn() =>
                 {
@@ -136,6 +146,7 @@ impl Content {
                         Version { owner: self.me, name, content: None, reference, keepers };
                     let _ = self.hand_over(&version, keeper, &Meter::default()).await;
                 }
+                // This keeper has the latest version, so its copy counts.
                 (Some(ours), Some(theirs), Some(_))
                     if ours.record.sequence == theirs.record.sequence
                         && stored == content_of(&ours) =>
@@ -146,6 +157,8 @@ impl Content {
                 _ => {}
             }
         }
+
+        // A list of keepers that this host already has wins over theirs.
         let restore = move |book: &mut Book| {
             for (label, keepers) in lists {
                 let entry = book.entry(&label);
@@ -193,6 +206,8 @@ impl Content {
         let limit = CallLimit { timeout: RECALL_TIMEOUT, extensible: false };
         let mut stream = self.dialer.try_connect(keeper, &service(), limit).await.ok()?;
         stream.annotate(|call| call.method = Some("list".to_owned()));
+
+        // The keeper decides how much it sends and how slowly, so both are limited.
         let patience = if name.is_some() { RECALL_TIMEOUT } else { LISTING_TIME_MAX };
         let name = name.map(str::to_owned);
         let request = Request { recall: Some(owner), name, ..Request::last_group(NO_CONTENT) };
@@ -209,6 +224,9 @@ impl Content {
             Some(all)
         };
         let all = timeout(patience, exchange).await.ok()??;
+
+        // A keeper's word is not enough for a record: it must be signed, and be this owner's. A
+        // long list has many signatures, so they are checked on a blocking thread.
         let now = self.dialer.agent.now();
         let verify = move |it: Recalled| {
             let reference = Reference::verify_expired(&it.reference, now).ok();
@@ -237,12 +255,14 @@ impl Content {
             Some(name) => vec![(name.clone(), book.get(&Label::Kept(Some(owner), name)).cloned())],
             None => book.entries(Group::For(Some(owner))).filter_map(line).collect(),
         });
+
         for (name, entry) in lines {
             let reference = self.known(owner, &name).await;
             let current = entry.as_ref().and_then(|it| it.current);
             if reference.is_none() && current.is_none() {
                 continue;
             }
+
             let versions = entry.as_ref().map_or(&[][..], |it| &it.versions[..]);
             let recalled = Recalled {
                 name: reference.is_none().then_some(name),
@@ -252,6 +272,7 @@ impl Content {
             };
             timeout(IDLE_TIMEOUT, write_frame(stream, &recalled)).await??;
         }
+
         stream.finish(IDLE_TIMEOUT).await
     }
 }

@@ -157,6 +157,9 @@ impl Content {
         let (have, others): (Vec<_>, Vec<_>) =
             group.candidates.iter().partition(|it| holders.contains(it));
         let mut outcome = Outcome { holders: have.into_iter().collect(), ..Outcome::default() };
+
+        // Only as many are asked at once as copies are missing. The next candidates take the places
+        // of those that fail.
         let mut others = others.into_iter();
         let mut last_error = None;
         loop {
@@ -173,6 +176,8 @@ impl Content {
                 last_error = result.err().or(last_error);
             }
         }
+
+        // Once there are enough copies, a member that has failed is no longer a keeper.
         let copies = outcome.holders.len();
         if copies >= group.wanted {
             outcome.lacking.clear();
@@ -211,10 +216,12 @@ impl Content {
             }
         };
         stream.allow_lanes();
+
         let step = self.converse(version, &mut stream, meter).await.map_err(|error| {
             ApiError::new(Code::PeerOffline, format!("the copy to {label} was interrupted"))
                 .why(error.to_string())
         })?;
+
         let not_kept = format!("{label} has not kept the copy");
         match step {
             Step { is_done: Some(true), .. } => {
@@ -237,6 +244,7 @@ impl Content {
     ) -> std::io::Result<Step> {
         let label = Label::Kept(Some(version.owner), version.name.clone());
         self.record_content(stream, "keep", version.content, Some(label)).await;
+
         let keep = Keep {
             name: version.name.clone(),
             reference: version.reference.as_ref().map(|it| it.to_bytes().into()),
@@ -244,6 +252,8 @@ impl Content {
         };
         let request = Request::last_group(version.content.unwrap_or(NO_CONTENT));
         write_frame(stream, &Request { keep: Some(Box::new(keep)), ..request }).await?;
+
+        // From here on the keeper leads: it asks for what it lacks, on this same stream.
         let ended = || std::io::Error::other("the keeper has stopped");
         loop {
             let frame =
@@ -251,12 +261,15 @@ impl Content {
             let step = Step::parse(&frame).unwrap_or_default();
             if let Some(theirs) = &step.versions {
                 self.give_versions(stream, version, theirs.clone()).await?;
+                return Ok(step);
             }
-            let Some(asks) = step.asks.filter(|_| step.versions.is_none()) else { return Ok(step) };
+            let Some(asks) = step.asks else { return Ok(step) };
+
             let mut requests = Vec::new();
             for _ in 0..asks.min(REQUESTS_MAX as u64) {
                 requests.push(serve::read_request(stream).await?.ok_or_else(ended)?);
             }
+
             // The keeper may have no access to this agent's content, and gets only this version.
             let ask = Ask {
                 peer: stream.peer(),
@@ -265,6 +278,7 @@ impl Content {
                 content: requests.iter().map(|request| request.cid).collect(),
                 kept_for: Some(version.owner),
             };
+
             let count = |bytes| {
                 meter.done.fetch_add(bytes, Ordering::Relaxed);
             };

@@ -91,6 +91,7 @@ impl Store {
         if !path.is_absolute() {
             return Err(refusal(what, "the path is not absolute"));
         }
+
         let (lease, loan) = (self.lease(), self.loan());
         let import = Import { store: self, lease: &lease, loan: &loan, what, meter };
         let secrets = selection.secret_files.read();
@@ -102,6 +103,9 @@ impl Store {
         } else {
             return Err(Excludes::misplaced());
         };
+
+        // The book comes first: content on the top shelf that it does not mark as automatic counts
+        // as stored for good.
         let is_new = !self.shelves.path(Shelf::Top, cid).exists();
         // What a user has stored for good stays so when it becomes a version.
         let stays = is_version && self.is_listed(cid);
@@ -111,6 +115,7 @@ impl Store {
                 book.set_automatic(cid, is_version);
             }
         })?;
+
         self.promote(cid).map_err(|e| unstored(&e))?;
         remove_with_tree(&self.shelves.partial_path(Shelf::Top, cid)).map_err(|e| unstored(&e))?;
         self.flush_all(cid).map_err(|e| unstored(&e))?;
@@ -130,15 +135,20 @@ impl Import<'_> {
         if let Some(secret) = found.map_err(|e| refusal(self.what, e))? {
             return Err(secret.refusal(self.what, "published"));
         }
+
         let mut start = [0; MAGIC.len()];
         if file.read_exact_at(&mut start, 0).is_ok() && start == *MAGIC {
             return Err(refusal(self.what, "readers would take it for the manifest of a folder")
                 .hint("put it in a folder, and publish that"));
         }
+
+        // A file that exceeds the whole quota is refused before the time to hash it is spent.
         self.expect_bytes(stamp.size);
         if stamp.size > self.store.max_bytes {
             self.borrow_room(stamp.size)?;
         }
+
+        // The file is read twice, and another program may write to it during either pass.
         let check = || match file.metadata() {
             Ok(now) if is_steady(path, stamp, FileStamp::of(&now)) => Ok(()),
             _ => Err(being_written(self.what, "it")),
@@ -209,6 +219,7 @@ impl Import<'_> {
             data.as_file().set_len(blob.size)?;
             Ok((data, shelves.incoming(".tree")?))
         })?;
+
         let copied = (|| {
             let tree = geometry(blob.size);
             let root = [0; 32].into();
@@ -222,9 +233,12 @@ impl Import<'_> {
             outboard.init_from(&mut copying)?;
             copying.to.flush()?;
             drop(copying);
+
+            // Different bytes mean the same as too few: the source has changed since it was hashed.
             if ContentId(*outboard.root.as_bytes()) != blob.cid {
                 return Err(ErrorKind::UnexpectedEof.into());
             }
+
             let _used = self.store.used.lock();
             // It replaces a copy that has lost its tree, or that another import has just made.
             let shelf = shelves.locate(blob.cid).map_or(Shelf::Inner, |(shelf, _)| shelf);
@@ -234,6 +248,7 @@ impl Import<'_> {
             self.store.note_verified(blob.cid, stamp);
             remove_with_tree(&shelves.partial_path(Shelf::Inner, blob.cid))
         })();
+
         match copied {
             Ok(_) => Ok(true),
             Err(e) if e.kind() == ErrorKind::UnexpectedEof => Ok(false),

@@ -150,6 +150,7 @@ impl Store {
         if contents.is_empty() {
             return Ok(Vec::new());
         }
+
         let (mut same, mut others) = (Vec::new(), Vec::new());
         self.read_book(|book| {
             for (other, origins) in book.origins.rows() {
@@ -160,12 +161,15 @@ impl Store {
                 }
             }
         });
+
         let wanted: BTreeMap<_, _> = contents.iter().map(|blob| (blob.cid, *blob)).collect();
         let mut borrowed = BTreeMap::<ContentId, Blob>::new();
         for other in others {
             let all = self.with_contents(other)?;
             borrowed.extend(all.iter().filter_map(|cid| wanted.get_key_value(cid)));
         }
+
+        // What this publisher has also supplied, in any of its files or folders, is not borrowed.
         while !borrowed.is_empty()
             && let Some(other) = same.pop()
         {
@@ -173,6 +177,7 @@ impl Store {
                 borrowed.remove(&cid);
             }
         }
+
         Ok(borrowed.into_values().collect())
     }
 
