@@ -131,6 +131,7 @@ pub async fn of_service(
 ) -> Result<Option<Readiness>, ApiError> {
     let has_listener = streams.services().contains(service);
     let is_console = service.is_console() && !has_listener;
+
     let (now, asked) = (agent.now(), service.clone());
     let decision = agent.query(move |agent| {
         let access = agent.access(now, peer);
@@ -140,12 +141,14 @@ pub async fn of_service(
         is_permitted.then_some((decision.evidence, decision.permit))
     });
     let Some((evidence, permit)) = decision.await? else { return Ok(None) };
+
     let permit = permit.at(streams.backend_of(service));
     let spent = |clause: &Clause| {
         let wait = streams.rate_wait(peer, service, clause)?;
         let retry_after_ms = wait.as_micros().div_ceil(1_000) as u64;
         Some(SpentRate { rule: clause.rule.clone(), rate: clause.rate?, retry_after_ms })
     };
+
     let is_in_core = [Service::PING, Service::MESSAGE, Service::TOPIC].contains(&service.as_str());
     let is_exposed = exposures.has(service);
     Ok(Some(Readiness {

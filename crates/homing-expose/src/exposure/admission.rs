@@ -121,10 +121,14 @@ impl Admission {
         if is_full == Some(true) && self.note_busy() {
             return Ok(None);
         }
+
+        // Where the kernel cannot be asked about the queue, a slow handshake with a target that has
+        // answered quickly before is the sign that it is full.
         let began = clock::awake_since_boot();
         let standstill = self.busy_since.lock().map_or(Duration::ZERO, |since| began.since(since));
         let is_prompt =
             is_full.is_none() && self.is_near.load(Relaxed) && standstill < NEAR_STANDSTILL_MAX;
+
         let mut connecting = pin!(self.upstream.connect());
         // On this machine, the connection is in the listen queue when the system call returns.
         let early = match is_full {
@@ -141,6 +145,8 @@ impl Admission {
                 connecting.await
             }
         };
+
+        // A lack of descriptors is this daemon's problem and not the target's, so the call waits.
         let lacks_descriptors = connected.as_ref().is_err_and(descriptors::is_exhaustion);
         self.lacks_descriptors.store(lacks_descriptors, Relaxed);
         match connected {

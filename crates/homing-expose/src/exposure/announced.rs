@@ -56,9 +56,11 @@ impl AnnouncedPaths {
         query: Option<&FixedQuery>,
         request: &mut Request<B>,
     ) -> Option<RootRequest> {
+        // A service at its server's root has no path outside it.
         if request.uri().path() == public.path() {
             return None;
         }
+
         let (state, wanted) = (self.0.lock(), public.path_and_query()?.as_str());
         if request.method() == Method::POST {
             // An endpoint may repeat the owner's key, which the peer has only seen masked.
@@ -66,14 +68,16 @@ impl AnnouncedPaths {
             let is_wanted =
                 |it: &str| it == wanted || fixed(it).is_some_and(|it| Some(it) == fixed(wanted));
             for slot in state.endpoints.iter().filter_map(Weak::upgrade) {
-                if let Some(endpoint) =
-                    slot.get().filter(|e| e.peer == peer && is_wanted(&e.public))
+                if let Some(endpoint) = slot.get()
+                    && endpoint.peer == peer
+                    && is_wanted(&endpoint.public)
                 {
                     set_path(request, &endpoint.upstream);
                     return None;
                 }
             }
         }
+
         if public.path() != "/" {
             return None;
         }

@@ -81,24 +81,30 @@ impl CardRequest {
             (StatusCode::OK, Either::Left(Either::Right(masked))) => masked,
             (_, other) => return Response::from_parts(head, other),
         });
+
         let mut text = Vec::new();
         while let Some(frame) = body.next().await {
             match frame {
                 Ok(frame) => text.extend(frame.into_data().unwrap_or_default()),
                 Err(error) => return broken(&error),
             }
+
+            // What is too large for a card goes on unchanged, beginning with what has been read.
             if text.len() > CARD_BYTES_MAX {
                 let whole = stream::iter([Ok(Frame::data(text.into()))]).chain(body);
                 let whole = BodyExt::boxed(StreamBody::new(whole));
                 return Response::from_parts(head, Either::Left(Either::Right(whole)));
             }
         }
+
+        // The server's tag and digests describe its own text, so they go if that changes.
         if let Some(new) = str::from_utf8(&text).ok().and_then(|it| self.card(it, &proxy.own)) {
             text = new.into_bytes();
             hop::drop_named(&mut head.headers, |name| {
                 *name == ETAG || name.as_str().ends_with("digest")
             });
         }
+
         head.headers.insert(CONTENT_LENGTH, text.len().into());
         let body = Full::from(text).map_err(|never| match never {}).boxed();
         Response::from_parts(head, Either::Left(Either::Right(body)))

@@ -86,6 +86,7 @@ async fn serve_process(
         let Some(stream) = opening.stream.admit_bytes() else { return };
         opening.stream = stream;
     }
+
     let slot = match bridge::reserve_slot(&bridge.command.slots, context.peer).await {
         Ok(slot) => slot,
         Err(limit) => return opening.stream.refuse(ResetCause::Busy, limit.to_string()),
@@ -95,8 +96,12 @@ async fn serve_process(
         Ok(process) => process,
         Err(error) => return opening.stream.refuse(ResetCause::StartFailed, error.to_string()),
     };
+
     let (stdout, stdin) = tokio::io::split(&mut process.program);
     let mut stdout = BufReader::new(stdout);
+
+    // A caller that has been silent may be waiting for the process to speak, or may be an HTTP
+    // client whose request is late. Whoever writes first decides.
     if undecided {
         debug!("waiting for the first bytes of the caller or the process");
         let first = tokio::select! {
@@ -117,16 +122,19 @@ async fn serve_process(
             }
         }
     }
+
     let entry = &context.host.entry;
     let is_filtered = !entry.options.allow_roots && (is_mcp || entry.options.mode != Mode::Tcp);
     let refuse = |unfit| refuse_roots(unfit, &context);
     let on_unfit = is_filtered.then_some(&refuse as _);
+
     let monitor = &bridge.command.monitor;
     let expects_answer =
         begins_session(&opening.seen) || (opening.seen.is_empty() && monitor.has_failed());
     // Only in MCP is it known which output is not meant for the caller.
     let is_sifted = expects_answer || monitor.has_passed();
     let restarting = process.watch.restarting();
+
     let fail = || {
         let why = ApiError::new(Code::TargetDown, "the MCP server ended without an answer");
         context.host.streams.cut(context.id, ResetCause::StartFailed, why);
@@ -134,6 +142,7 @@ async fn serve_process(
     let mut stdout = process.watch.read(stdout, is_sifted);
     stdout.on_no_answer = expects_answer.then_some(&fail as _);
     let (stdout, mut stdin) = tools::attach(stdout, stdin, context.calls.clone(), is_mcp, on_unfit);
+
     // A new pipe has room for these bytes, and a process may exit without reading them.
     stdin.write_all(&opening.seen).await.ok();
     let pending = stdout.pending();
@@ -142,6 +151,7 @@ async fn serve_process(
         never = cut_when(restarting, &context) => match never {},
         never = cut_when_outdated(Caller::of(&caller), &context), if is_sifted => match never {},
     };
+
     process.watch.owes_answer = pending.has_tool_call();
     drop(pending);
     process.stop(carried.is_ok()).await;
@@ -220,6 +230,7 @@ fn classify(seen: &[u8], is_mcp: bool) -> Option<DetectedProtocol> {
     if is_mcp && seen.starts_with(PREFACE) {
         return Some(DetectedProtocol::Http2);
     }
+
     let text = String::from_utf8_lossy(seen);
     let Some((method, rest)) = text.split_once(' ').filter(|(word, _)| METHODS.contains(word))
     else {
@@ -229,9 +240,13 @@ fn classify(seen: &[u8], is_mcp: bool) -> Option<DetectedProtocol> {
     if !line.contains(" HTTP/1.") {
         return Some(DetectedProtocol::Bytes);
     }
+
     if is_mcp {
         return Some(DetectedProtocol::Http1);
     }
+
+    // Any other command may speak HTTP itself, so only the headers of an MCP client lead to the
+    // bridge.
     for field in fields.split_inclusive('\n').map(str::to_ascii_lowercase) {
         let accepts_both = field.starts_with("accept:")
             && field.contains("application/json")

@@ -38,12 +38,16 @@ pub(super) async fn refusal(
 ) -> Option<Response<Full<Bytes>>> {
     let calls = &context.calls;
     let must_be_held = request.headers_mut().remove(IF_HELD).is_some();
+
     let uri = request.uri();
     let mut is_held = Handle::in_url(uri.path(), uri.query()).any(|handle| calls.holds(&handle));
     let by_head = match &signs.rest {
         Some(rest) => calls.admission_in_drain(rest),
         None => admission_by_head(request, signs, is_held),
     };
+
+    // A message in the body says more than the head. In a batch, one that is new work decides for
+    // all.
     let mut by_body = None;
     let mut body = Some(Bytes::new());
     if signs.is_json {
@@ -59,11 +63,13 @@ pub(super) async fn refusal(
         is_held |= seen.handles().any(|handle| calls.holds(&handle));
         by_body = by_body.max(Some(calls.admission_in_drain(&seen)));
     });
+
     is_held |= sessions::is_held(context.peer, &context.host.entry.target, request.headers());
     if must_be_held && !(is_whole && is_held) {
         let why = "this agent does not hold the request's session, task or question";
         return Some(refuse(StatusCode::MISDIRECTED_REQUEST, Code::NotFound, why));
     }
+
     let is_draining = activity.is_late() && context.host.streams.is_draining();
     let admission = if is_draining { by_body.unwrap_or(by_head) } else { Admission::Needed };
     if !is_whole || admission == Admission::Refused {

@@ -198,6 +198,8 @@ fn of_file(request: &Parts, file: File, facts: &Metadata, path: &Path) -> Respon
     let asked = &request.headers;
     let mut response = Response::new(Either::Left(Full::default()));
     let headers = response.headers_mut();
+
+    // These come before the condition is checked, because a 304 has to carry the validators too.
     if let Ok(value) = HeaderValue::from_str(&etag) {
         headers.insert(ETAG, value);
     }
@@ -207,10 +209,12 @@ fn of_file(request: &Parts, file: File, facts: &Metadata, path: &Path) -> Respon
     headers.insert(CACHE_CONTROL, HeaderValue::from_static("no-cache"));
     headers.insert(ACCEPT_RANGES, HeaderValue::from_static("bytes"));
     headers.insert(X_CONTENT_TYPE_OPTIONS, HeaderValue::from_static("nosniff"));
+
     if is_known(asked, &etag, modified) {
         *response.status_mut() = StatusCode::NOT_MODIFIED;
         return response;
     }
+
     if let Ok(kind) = content_type(path).parse() {
         headers.insert(CONTENT_TYPE, kind);
     }
@@ -230,6 +234,8 @@ fn of_file(request: &Parts, file: File, facts: &Metadata, path: &Path) -> Respon
             return response;
         }
     };
+
+    // A response to HEAD has the length of the body that it leaves out.
     response.headers_mut().insert(CONTENT_LENGTH, HeaderValue::from(end - begin));
     if request.method == Method::GET {
         *response.body_mut() = Either::Right(StreamBody::new(chunks(file, begin, end - begin)));

@@ -173,6 +173,7 @@ pub(super) fn read(path: &Path) -> Result<Vec<Entry>, ApiError> {
             ),
         )
     };
+
     let text = match std::fs::metadata(path) {
         Err(error) if error.kind() == io::ErrorKind::NotFound => return Ok(Vec::new()),
         Ok(facts) if facts.len() > FILE_BYTES_MAX => {
@@ -182,6 +183,8 @@ pub(super) fn read(path: &Path) -> Result<Vec<Entry>, ApiError> {
         _ => std::fs::read(path).map_err(|e| damaged(e.to_string()))?,
     };
     let document: Document = serde_json::from_slice(&text).map_err(|e| damaged(e.to_string()))?;
+
+    // The file may have been edited by hand, so its entries are checked again.
     let mut services = document.services;
     if services.len() > SERVICES_MAX {
         let count = services.len();
@@ -193,6 +196,7 @@ pub(super) fn read(path: &Path) -> Result<Vec<Entry>, ApiError> {
             return Err(damaged(format!("{} is listed twice", entry.name)));
         }
     }
+
     protocols::read(path, &mut services);
     let flags = sources::read(path).flags;
     for entry in services.iter_mut().filter(|entry| flags.contains(&entry.name)) {

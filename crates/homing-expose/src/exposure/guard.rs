@@ -195,9 +195,11 @@ pub(super) fn revoking<'a>(permit: &'a Permit, method: &str, path: &str) -> Opti
 
 /// Refuses a request that the target could take for one that the permit denies.
 fn inspect<B>(request: &Request<B>, permit: &Permit) -> Result<(), Refusal> {
+    // A permit without a filter treats all requests alike, so a disguise gains nothing.
     let Some(filter) = permit.against_bytes() else { return Ok(()) };
     let uri = request.uri();
     let headers = request.headers();
+
     let upgrade = Upgrade::of(request);
     if request.method() == Method::CONNECT || matches!(upgrade, Some(Upgrade::Other)) {
         let why = "does not allow a tunnel, whose contents cannot be checked";
@@ -209,6 +211,7 @@ fn inspect<B>(request: &Request<B>, permit: &Permit) -> Result<(), Refusal> {
     if let Some(clause) = upgrade.and_then(|_| permit.against_websocket(uri.path())) {
         return Err(Refusal::because(clause, "does not allow a WebSocket at this path"));
     }
+
     // Some servers build a URL from the host and the path, and then parse it.
     let has_path = |host: &HeaderValue| host.as_bytes().iter().any(|b| b"/\\?#".contains(b));
     let depends_on_path = |c: &&Clause| !c.filter.paths.is_empty() || !c.filter.tools.is_empty();
@@ -217,12 +220,14 @@ fn inspect<B>(request: &Request<B>, permit: &Permit) -> Result<(), Refusal> {
     {
         return Err(Refusal::because(clause, OVERRIDDEN));
     }
+
     if let Some(clause) = destination::forbidding(request, permit) {
         return Err(Refusal::because(
             clause,
             "does not allow all that this copy or move may touch",
         ));
     }
+
     inspect_method(request, permit)
 }
 

@@ -94,6 +94,7 @@ async fn connection(
             () = failures.exceeded(&context), if may_go_away => {}
         }
     };
+
     let last = LastRequest::default();
     let answer = service_fn(|request: Request<Incoming>| {
         let context = context.clone();
@@ -102,6 +103,7 @@ async fn connection(
         last.set(&request);
         async move { Ok::<_, !>(answer_counted(request, &context, &activity, tally).await) }
     });
+
     if is_http2 {
         let mut server = downstream::http2();
         let served = server
@@ -112,6 +114,7 @@ async fn connection(
         let mut served = Box::pin(served);
         return serve_or_drain!(served.as_mut(), closing);
     }
+
     let mut server = downstream::http1(HEADER_TIMEOUT);
     // A peer that half-closes after its request still expects the response.
     server.half_close(true);
@@ -123,9 +126,12 @@ async fn connection(
         let serving = pin!(async { serve_or_drain!(Pin::new(&mut served), closing) });
         downstream::watch_flushes(serving).await
     };
+
+    // After an upgrade, the stream belongs to the tunnel.
     let Some(mut io) = served.into_parts().map(|parts| parts.io.into_inner().0) else {
         return ended;
     };
+
     if activity.owes_farewell() {
         farewell::close(&mut io.stream, &ended, was_closed.load(Ordering::Relaxed)).await.ok();
     }
@@ -137,6 +143,7 @@ async fn connection(
         }
         Close::Linger => downstream::linger(&mut io).await,
     }
+
     if ended.is_ok() && io.stream.has_sent_bulk() {
         Box::pin(stay_cancellable(&mut io.stream, &context)).await;
     }
@@ -164,26 +171,33 @@ async fn answer_counted(
     let mut running = activity.request();
     let mut record = Record::begin(&context.calls, &mut request);
     let signs = Signs::of(&request, &context.host.entry);
+
+    // The request is about to be given away, so what the response needs of it is noted first.
     let is_get = request.method() == Method::GET;
     let is_http1 = request.version() != Version::HTTP_2;
     let is_health_watch = request.uri().path() == GRPC_HEALTH_WATCH;
     let is_delete = request.method() == Method::DELETE;
     let length = request.body().size_hint().lower();
     let wants_farewell = farewell::is_wanted(&request);
+
     let span = record.call.as_ref().map_or_else(Span::none, |call| call.span.clone());
     let mut response = pin!(answer(request, &signs, context, activity, &mut record))
         .instrument(span.clone())
         .await;
     span.in_scope(|| debug!(status = response.status().as_u16(), "sending the response"));
+
     let kind = response.headers().get(CONTENT_TYPE);
     let is_events = kind.is_some_and(|kind| kind.as_bytes().starts_with(b"text/event-stream"));
     if (is_get && is_events) || is_health_watch {
         running.set_feed(signs.listens || is_health_watch);
     }
-    if let Some(call) = record.call.as_ref().filter(|_| is_delete && response.status().is_success())
+    if is_delete
+        && response.status().is_success()
+        && let Some(call) = &record.call
     {
         context.calls.end_session(call);
     }
+
     let is_last = tally.on_response(&response) && context.may_call_by_tag();
     // A kept connection would pass the streams that wait for its place.
     let is_last = is_last || context.place.is_wanted();
@@ -195,6 +209,8 @@ async fn answer_counted(
     } else if is_http1 && (is_last || context.host.streams.is_draining()) {
         response.headers_mut().insert(CONNECTION, HeaderValue::from_static("close"));
     }
+
+    // The record comes first, because a refusal in gRPC's form has the status 200.
     record.on_response(&response);
     if let Some(kind) = signs.grpc
         && let Some(refusal) = response.extensions_mut().remove::<Refusal>()
@@ -205,6 +221,7 @@ async fn answer_counted(
             response = guard::unprocessed(response);
         }
     }
+
     let options = &context.host.entry.options;
     // Only the owner can say so, and not the program.
     response.headers_mut().remove(INTERCHANGEABLE);
@@ -219,6 +236,7 @@ async fn answer_counted(
     }
     run::name(&context.host.content, signs.has_session, &mut response);
     farewell::on_response(&mut response, wants_farewell, activity);
+
     response.map(|body| RecordedBody {
         body,
         error: DeferredError::default(),
@@ -240,9 +258,11 @@ async fn answer(
         debug!(peer = %context.peer.fmt_short(), why, "an ambiguous request was refused");
         return own(problem(StatusCode::BAD_REQUEST, "usage", why)).map(Either::Left);
     }
+
     let state = &context.host.tools;
     let received = Some(record.received.clone());
     let mut request = request.map(|body| RequestBody::new(body, &state.budget, received));
+
     // A request that goes on to another host is neither recorded nor counted against a rate here.
     if continuing::is_conditional(&request, activity)
         && let Some(refusal) =
@@ -253,6 +273,7 @@ async fn answer(
         }
         return own(refusal).map(Either::Left);
     }
+
     let calls = &context.calls;
     let scope = tools::Scope::new(&request, &record.permit, calls, state, signs);
     match (guard::admit(&request, &record.permit, calls, !scope.is_admitted), &mut record.call) {
@@ -260,6 +281,7 @@ async fn answer(
         (Ok(Some(rule)), Some(call)) => call.rule = Some(rule),
         (Ok(_), _) => {}
     }
+
     let form = guard::form_check(&request, &record.permit);
     let forward = |request| forward_screened(request, signs, context, form);
     tools::answer(request, &scope, &mut record.call, forward).await
@@ -300,13 +322,16 @@ async fn forward(
         Content::Proxy(_) => CardRequest::prepare(&mut request, signs, &context.host.entry).await,
         _ => None,
     };
+
     let request = match roots::of_request(request, signs, &context.host.entry) {
         Ok(request) => request,
         Err(why) => return as_content(problem(StatusCode::UNSUPPORTED_MEDIA_TYPE, "usage", why)),
     };
+
     match &context.host.content {
         Content::Proxy(proxy) => {
             let server = &context.host.entry.target;
+            // Another peer's session gets the same answer as one that does not exist.
             if sessions::is_of_another(context.peer, server, request.headers()) {
                 let why = "the session is unknown or has ended; send initialize";
                 return as_content(problem(StatusCode::NOT_FOUND, Code::NotFound.as_str(), why));

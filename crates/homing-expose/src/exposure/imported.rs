@@ -90,12 +90,15 @@ fn keep_additions(
         env_files: new.env_files,
         ..old.clone()
     };
+
+    // A variable that the owner has added wins over the file's, unless this import adds it too.
     joined.env_files.extend(old.env_files.iter().filter(is_added).cloned());
     for (name, value) in &old.env {
         if old.added_to_import.contains(name) && !new.added_to_import.contains(name) {
             joined.env.insert(name.clone(), value.clone());
         }
     }
+
     let is_added =
         |name: &String| old.added_to_import.contains(name) || new.added_to_import.contains(name);
     joined.added_to_import = inputs(&joined).into_iter().map(|it| it.0).filter(is_added).collect();

@@ -184,14 +184,17 @@ impl Exposures {
         requirements: Box<dyn Requirements>,
     ) -> Self {
         let path = home.services();
+        // A damaged file does not stop the agent, but no change is allowed while it is so.
         let (entries, damaged) = match file::read(&path) {
             Ok(entries) => (entries, None),
             Err(error) => (Vec::new(), Some(error)),
         };
+
         let exposure = |entry: Entry| ((entry.name.clone(), None), Exposure::pending(entry));
         let table = Mutex::new(entries.into_iter().map(exposure).collect());
         let next_hold = AtomicU64::new(0);
         let changing = tokio::sync::Mutex::default();
+
         Self {
             agent,
             streams,
@@ -286,23 +289,27 @@ impl Exposures {
     pub fn services(&self) -> Result<Services, ApiError> {
         self.usable()?;
         let advertised = self.advertised();
+
         let mut services: Vec<ServiceView> = Vec::new();
         for (key, exposure) in self.table.lock().iter() {
             let view = view(key, exposure, &advertised);
             match services.last_mut().filter(|last| last.name == view.name) {
                 Some(shared) => {
                     shared.streams += view.streams;
+                    // A shared service has an error only if all who hold it have one.
                     shared.error = view.error.and(shared.error.take());
                 }
                 None => services.push(view),
             }
         }
+
         let having = |option: fn(&ServiceOptions) -> bool| {
             let table = self.table.lock();
             let entries = table.values().map(|it| &it.entry).filter(|it| option(&it.options));
             let names: BTreeSet<_> = entries.map(|it| it.name.clone()).collect();
             names.into_iter().collect()
         };
+
         Ok(Services {
             schema: Schema::new(),
             services,

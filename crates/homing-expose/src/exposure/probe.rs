@@ -82,6 +82,7 @@ impl Upstream {
             };
             if is_busy { io::Error::from_raw_os_error(EAGAIN) } else { error }
         });
+
         self.connections.fetch_add(u64::from(connected.is_ok()), Relaxed);
         // A shortage of descriptors, ports or room in the backlog does not mean a dead server.
         let number = connected.as_ref().err().and_then(io::Error::raw_os_error);
@@ -92,6 +93,7 @@ impl Upstream {
             }
             self.set_down(connected.is_err());
         }
+
         connected
     }
 

@@ -67,6 +67,7 @@ impl ProgramListener {
         if protocol == Protocol::Http {
             listener.admit_late_streams();
         }
+
         // The service is served like a socket that has no path.
         let entry = Entry {
             name: service,
@@ -84,6 +85,7 @@ impl ProgramListener {
             source: ServiceSource::Held,
             is_declared: false,
         };
+
         let tasks = (!shared_tasks).then(|| ServiceTasks::new(task_owners, &entry));
         Ok(Self {
             listener,

@@ -147,14 +147,17 @@ impl Proxy {
     ) -> Result<Self, String> {
         let (place, tls_host, authority, base) = location;
         let Capacity { requests, connections } = capacity;
+
         let keys = target.map_or_default(query::keys);
         let query = target.and_then(FixedQuery::of);
+
         // An API with a key or a query is usually on the internet. Other targets stay direct.
         let is_external =
             (header_file.is_some() || query.is_some() || !keys.is_empty()) && tls_host.is_some();
         let route = if is_external { ProxyRoute::to(&place)? } else { None };
         let upstream = Upstream::new(route.as_deref().map_or(place, ProxyRoute::address));
         let admission = Arc::new(Admission::new(upstream.clone(), connections));
+
         let (http1, http2) = match &tls_host {
             None => {
                 let plain = Connector::plain(admission.clone());
@@ -167,6 +170,7 @@ impl Proxy {
                 (tls(&[b"http/1.1"])?, tls(&[b"h2", b"http/1.1"])?)
             }
         };
+
         let scheme = if tls_host.is_some() { Scheme::HTTPS } else { Scheme::HTTP };
         let origin = format!("{scheme}://{authority}");
         let local = if keep_host { None } else { Some(OwnName::new(&authority, &origin)?) };
@@ -206,25 +210,31 @@ impl Proxy {
         {
             return error_response(status, "usage", &why);
         }
+
         let hop = headers::next_hop(request.headers(), context.peer == context.host.agent.node_id);
         if hop > Some(HOPS_MAX) {
             let why = "the service passes its requests back to itself; give it another target";
             return error_response(StatusCode::LOOP_DETECTED, "target_broken", why);
         }
+
         let Some(_place) = self.requests.take(context.peer).await else {
             let why = "too many pending requests from this peer";
             return error_response(StatusCode::TOO_MANY_REQUESTS, "rate_limited", why);
         };
+
+        // The rewriting takes the caller's hop-by-hop headers out, so they are read first.
         let version = request.version();
         let is_waiting = version == Version::HTTP_11 && hop::expects_continue(request.headers());
         let switch = hyper::upgrade::on(&mut request);
         let upgrade = Upgrade::of(&request);
+
         let rewritten = match self.rewrite(&mut request, context.peer, &context.identity()).await {
             Ok(rewritten) => rewritten,
             Err(refusal) => return *refusal,
         };
         let switch = rewritten.is_upgrade.then_some(switch).zip(upgrade);
         request.headers_mut().extend(hop.map(|hop| (headers::HOPS, HeaderValue::from(hop))));
+
         let grpc = guard::grpc_type(request.headers()).is_some();
         let http2 = match version {
             Version::HTTP_2 => match self.supports_http2(grpc, context).await {
@@ -238,22 +248,30 @@ impl Proxy {
         } else {
             framing::for_http1(&mut request, is_waiting);
         }
+
         let is_overridden = form.is_some().then(Arc::<AtomicBool>::default);
         let (scanner, form) = form.map(|form| (Box::new(form.scanner), form.refusal)).unzip();
         let request =
             request.map(|body| ForwardedBody::new(body, scanner.zip(is_overridden.clone())));
+
         let server = ServerFor { server: &self.server, applicant: context.applicant };
         let client =
             if grpc && http2 { context.grpc.get_or_init(|| Client::new(1)) } else { &self.client };
         let sent = client.send(&server, request.map(SourceBody::new)).await;
+
+        // The server behind the port may have changed, so the next request probes it again.
         if http2 && sent.is_err() {
             *self.speaks_http2.lock().await = None;
         }
+
+        // A form with a forbidden method has been cut off. The caller gets the refusal, whatever
+        // the target has made of the rest.
         if let Some((refusal, is_overridden)) = form.zip(is_overridden)
             && is_overridden.load(Ordering::Acquire)
         {
             return refusal.into_response().map(Either::Right);
         }
+
         self.translate(sent, rewritten, |response| received(response, version, switch, context))
     }
 
@@ -365,6 +383,7 @@ impl Proxy {
                 format!("the exposed program is not responding: {error}"),
             ),
         };
+
         let mut response = error_response(StatusCode::BAD_GATEWAY, code, &text);
         if code == Code::TargetDown.as_str() {
             response.headers_mut().insert(hop::UNPROCESSED, HeaderValue::from_static("1"));
@@ -385,6 +404,7 @@ fn received(
         return error_response(StatusCode::BAD_GATEWAY, "target_broken", &error.to_string());
     }
     let mut response = Response::from_parts(head, body);
+
     let switched = response.status() == StatusCode::SWITCHING_PROTOCOLS;
     let theirs = switched.then(|| hyper::upgrade::on(&mut response));
     match (theirs, switch) {
@@ -400,8 +420,11 @@ fn received(
         }
         (None, _) => {}
     }
+
     // The peer's HTTP version is independent of the target's.
     *response.version_mut() = Version::HTTP_11;
+
+    // Only Homing may name a rule or an error, so a target cannot pass for it.
     response.headers_mut().remove(guard::RULE);
     response.headers_mut().remove(homing_streams::calls::ERROR_HEADER);
     response.map(Either::Left)

@@ -165,9 +165,12 @@ impl Body for RecordedBody {
         let frame = ready!(error.poll(body, cx));
         let is_last = match &frame {
             Some(Ok(frame)) => {
+                // A response can last for hours, so a change of the rules is looked for at each
+                // frame.
                 if let Err(error) = record.check_permit() {
                     return Poll::Ready(Some(Err(error)));
                 }
+
                 record.on_frame(frame);
                 if let Some(data) = frame.data_ref() {
                     running.on_data(data);
@@ -178,6 +181,7 @@ impl Body for RecordedBody {
                 frame.is_trailers() || body.is_end_stream()
             }
             Some(Err(_)) => {
+                // A body that has failed is recorded as cut, however many bytes it has sent.
                 record.whole_after = None;
                 record.may_leave = false;
                 tally.fail();
@@ -185,6 +189,7 @@ impl Body for RecordedBody {
             }
             None => true,
         };
+
         if is_last {
             record.whole_after = Some(0);
         }

@@ -105,6 +105,7 @@ impl Body for FilteredBody {
             if let Some(end) = &mut this.end {
                 return Poll::Ready(end.take().map(Ok));
             }
+
             let frame = ready!(Pin::new(&mut this.body).poll_frame(cx)).transpose()?;
             let Some(filter) = &mut this.filter else {
                 let data = frame.as_ref().and_then(Frame::data_ref);
@@ -114,9 +115,13 @@ impl Body for FilteredBody {
                 }
                 return Poll::Ready(frame.map(Ok));
             };
+
             if filter.is_done() {
                 return Poll::Ready(frame.map(Ok));
             }
+
+            // The filter may still hold bytes when the body ends. They have to go before the
+            // trailers.
             let passed = match frame.map(Frame::into_data) {
                 Some(Ok(data)) => match &mut this.watcher {
                     Some(watcher) => filter.observe(data.into(), &mut |seen| watcher(&seen))?,
@@ -127,6 +132,8 @@ impl Body for FilteredBody {
                     filter.finish(&mut drop)?
                 }
             };
+
+            // If the filter has held everything back, there is no frame to pass on yet.
             if !passed.is_empty() {
                 return Poll::Ready(Some(Ok(Frame::data(passed.into()))));
             }

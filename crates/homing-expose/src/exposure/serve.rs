@@ -78,6 +78,7 @@ impl RunningService {
             // `services.json` may have been edited.
             secret::checks::check_target(&entry.target, &entry.options)?;
         }
+
         let proxy = Proxy::new(&entry.target, entry.options.keep_host, header_file)?;
         let monitor = Monitor::of(entry);
         let content = match (&entry.target, proxy) {
@@ -103,11 +104,13 @@ impl RunningService {
             }
         };
         let upstream = upstream_of(&content).cloned();
+
         let listener = streams.listen(entry.name.clone(), entry.protocol(), group)?;
         listener.announce(entry.handling());
         if entry.options.mode != Mode::Tcp {
             listener.admit_late_streams();
         }
+
         let open = Arc::new(Mutex::default());
         let (stop, stopped) = watch::channel(Phase::Serving);
         let is_private = upstream.is_some() && !entry.options.shared_tasks;
@@ -121,6 +124,7 @@ impl RunningService {
             open: open.clone(),
             phase: stopped.clone(),
         };
+
         let host = Arc::new(host);
         let accepting = task::spawn(accept(listener, host.clone(), stopped));
         Ok(Self { upstream, host, monitor, stop, accepting, open })
@@ -187,6 +191,8 @@ fn abandoned(stream: &Stream) -> impl Future<Output = ()> + use<> {
 pub(super) async fn serve(host: Arc<Host>, stream: Stream, places: Places) {
     let peer = stream.peer();
     let id = stream.id();
+
+    // The stream is listed before it waits, so that stopping the service resets it there too.
     host.open.lock().insert(id);
     let taken = tokio::select! {
         biased;
@@ -201,6 +207,7 @@ pub(super) async fn serve(host: Arc<Host>, stream: Stream, places: Places) {
         }
         return stream.refuse(ResetCause::Busy, "too many streams from this peer");
     };
+
     stream.allow_lanes();
     let context = Arc::new(StreamContext {
         peer,
@@ -213,6 +220,7 @@ pub(super) async fn serve(host: Arc<Host>, stream: Stream, places: Places) {
         identity: Mutex::default(),
         host: host.clone(),
     });
+
     let web = match (&host.content, host.entry.options.mode, &host.entry.target) {
         // Raw bytes could not be told from new work.
         _ if stream.activity().is_late() => {
@@ -231,6 +239,7 @@ pub(super) async fn serve(host: Arc<Host>, stream: Stream, places: Places) {
             Box::pin(serve_unless_http(ReplayStream::new(stream), &context)).await
         }
     };
+
     if let Some((opened, version)) = web {
         http::serve(opened, version, context).await;
     }
@@ -261,6 +270,7 @@ async fn serve_unless_http(
     debug!("waiting for the caller's first bytes");
     let (first, local) = match timeout(SILENCE, opened.first()).await {
         Ok(first) => (first, None),
+        // The caller may be waiting for the server to speak first, as in SMTP.
         Err(_) => {
             let gone = abandoned(&opened.stream);
             let reached = tokio::select! {
@@ -278,6 +288,7 @@ async fn serve_unless_http(
                     return None;
                 }
             };
+
             debug!("waiting for the first bytes of the caller or the target");
             let first = tokio::select! {
                 first = opened.first() => first,
@@ -296,6 +307,7 @@ async fn serve_unless_http(
             (first, Some(local))
         }
     };
+
     match first {
         Ok(DetectedProtocol::Bytes) => serve_bytes(opened, local, context).await,
         Ok(version) => return Some((opened, version)),
@@ -312,6 +324,7 @@ async fn serve_bytes(
 ) {
     let (stream, seen) = opened.into_parts();
     let Some(stream) = stream.admit_bytes() else { return };
+
     let local = match local {
         Some(local) => Ok(local),
         None if seen.is_empty() => reach(context, abandoned(&stream)).await,
@@ -322,14 +335,17 @@ async fn serve_bytes(
             reach(context, gone).await
         }
     };
+
     let TargetConnection { mut local, received, place: _place } = match local {
         Ok(local) => local,
         Err(unreached) => return unreached.end(stream),
     };
+
     // A target that has turned the caller away at once may have said why.
     if local.write_all(&seen).await.is_err() && received.is_empty() && !local.has_input() {
         return stream.refuse(ResetCause::TargetDown, DOWN);
     }
+
     let idle = stream.idle_for(IDLE_MAX);
     let mut carrying = pin!(stream.carry_over(local, received));
     let carried = tokio::select! {

@@ -76,11 +76,14 @@ impl Exposures {
         let StartServices { declared, source, staged, has_saved_flags, faults, slots } = start;
         (self.slots, self.start_faults) = (slots, faults);
         let mut changes = Vec::new();
+
         self.table.get_mut().retain(|(name, _), it| {
             let is_removed = staged.removes(name, it.entry.source);
             changes.extend(is_removed.then(|| format!("removed {name}, which came from --expose")));
             !is_removed
         });
+
+        // The flags come after the settings, so that they win for a name that both have.
         for request in declared {
             changes.extend(self.enter(request, Some(source)));
         }
@@ -89,9 +92,11 @@ impl Exposures {
             changes.extend(self.enter(request, None));
         }
         changes.extend(self.no_longer_declared());
+
         if has_staged && let Err(error) = self.save_staged(home, has_saved_flags) {
             self.start_faults.push(format!("--expose is not saved: {}", reason(error)));
         }
+
         if !changes.is_empty() {
             let text = changes.join("; ");
             warn!("this start {text}");
@@ -162,6 +167,7 @@ impl Exposures {
     pub fn restore(self: &Arc<Self>, fleet_activity: watch::Receiver<()>) -> Vec<Command> {
         self.report_backends(None);
         self.note_secret_files();
+
         let entries: Vec<_> = self.table.lock().values().map(|it| it.entry.clone()).collect();
         for exposure in self.table.lock().values_mut() {
             let entry = &exposure.entry;
@@ -184,15 +190,18 @@ impl Exposures {
                 }
             }
         }
+
         for name in &self.configured {
             self.missing.settle(name);
         }
         self.report_unexposed();
+
         let (ports, down) = (self.ports(), self.down());
         *self.reported_ports.lock() = Some(ports.clone());
         self.agent.spawn(self.clone().report_down(down.clone()));
         self.agent.spawn(self.clone().await_fleet(fleet_activity));
         self.agent.spawn(self.clone().watch_files());
+
         let mut commands = vec![self.listing()];
         commands.extend(
             (!ports.is_empty()).then_some(Command::Fleet(FleetCommand::ExposedPorts(ports))),

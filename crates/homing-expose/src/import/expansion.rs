@@ -121,10 +121,13 @@ impl Scope<'_> {
             let text = text_file::read(&folder.join(self.path(path)?), KEY_BYTES_MAX);
             return Ok(text.map_err(|error| ApiError::from(&error))?.trim().to_owned());
         }
+
+        // As in a shell, the default also stands in for an empty value.
         if let Some((reference, default)) = reference.split_once(":-") {
             let found = self.resolve(reference).ok().filter(|value| !value.is_empty());
             return Ok(found.unwrap_or_else(|| default.to_owned()));
         }
+
         match reference.split_once(':').unwrap_or(("", reference)) {
             (
                 "",

@@ -153,6 +153,7 @@ fn denial<'a>(settings: &'a Value, server: &str, is_denial: bool) -> Option<&'a 
         Value::Array(items) => return items.iter().find_map(|it| denial(it, server, is_denial)),
         other => other.as_object()?,
     };
+
     let mut related = members.iter().filter(|(key, _)| !UNRELATED.contains(&key.as_str()));
     related.find_map(|(key, value)| match key.as_str() {
         key if key.eq_ignore_ascii_case(server) && switches_off(value) => Some(key),

@@ -90,11 +90,15 @@ impl Ingress {
                     continue;
                 }
             };
+
             let own = self.interface.address.ip();
             if let Err(why) = check(&packet, self.peer, own, &self.ports) {
                 self.interface.counts.dropped(why, 1);
                 continue;
             }
+
+            // The buffers are kept from batch to batch. Each begins with room for the header that
+            // the device expects.
             if self.buffers.len() == packets {
                 let room = VIRTIO_NET_HDR_LEN + limits::PACKET_BYTES_MAX;
                 self.buffers.push(Vec::with_capacity(room));
@@ -106,9 +110,11 @@ impl Ingress {
             packets += 1;
             bytes += packet.len();
         }
+
         if packets == 0 {
             return 0;
         }
+
         let batch = &mut self.buffers[..packets];
         let written =
             self.interface.device.send_multiple(&mut self.gro, batch, VIRTIO_NET_HDR_LEN).await;

@@ -113,6 +113,7 @@ impl Outgoing {
         let mut raw = vec![0; READ_BYTES_MAX];
         let mut packets = vec![vec![0; limits::PACKET_BYTES_MAX]; limits::BATCH_PACKETS];
         let mut sizes = vec![0; limits::BATCH_PACKETS];
+
         loop {
             let interface = self.interface.clone();
             let read = interface.device.recv_multiple(&mut raw, &mut packets, &mut sizes, 0);
@@ -125,6 +126,7 @@ impl Outgoing {
                     continue;
                 }
             };
+
             match read {
                 Ok(count) => {
                     let batch = packets.iter().zip(&sizes).take(count);
@@ -132,6 +134,7 @@ impl Outgoing {
                     self.route(&batch).await;
                 }
                 Err(error) if super::is_gone(&error) => return error,
+                // The pause keeps an error that persists from making this loop spin.
                 Err(error) => {
                     debug!(%error, "a packet could not be read");
                     tokio::time::sleep(limits::DEVICE_ERROR_PAUSE).await;

@@ -90,11 +90,13 @@ impl Bridge {
         if has_foreign_origin(&request) {
             return Err(Rejection::new(StatusCode::FORBIDDEN, "the origin is not allowed"));
         }
+
         let (head, body) = request.into_parts();
         let (headers, peer) = (&head.headers, caller.summary.node_id);
         if !["", "/mcp"].contains(&head.uri.path().trim_end_matches('/')) {
             return Err(Rejection::new(StatusCode::NOT_FOUND, "the MCP endpoint is at /"));
         }
+
         match head.method {
             Method::POST => {
                 debug!("waiting for the request's body");
@@ -174,22 +176,26 @@ impl Bridge {
 
     /// Waits briefly for the server's first message, because an error determines the HTTP status.
     async fn call_stateless(&self, post: Post, caller: Caller<'_>) -> Result<Response, Rejection> {
+        // A peer must get only one stateless process, however many of its requests arrive at once.
         let starting = self.starting.lock().await;
         let session = match Session::find(&self.key(caller.summary.node_id, None)) {
             Some(session) => session,
             None => self.start(None, caller).await?,
         };
         drop(starting);
+
         // A call may have run before a crash, and older servers exit at a stateless greeting.
         let is_harmless = |it: &Message| it.is_greeting() || it.lists_tools();
         let may_be_down =
             post.messages.iter().all(is_harmless) && self.command.monitor.has_failed();
+
         let mut outlet = session.post(post.messages, post.accepts_events, post.memory).await?;
         let first = if post.accepts_events {
             timeout(KEEP_ALIVE_PERIOD, outlet.messages.recv()).await.ok().flatten()
         } else {
             outlet.messages.recv().await
         };
+
         Ok(match first {
             Some(reply) if reply.response_id().is_some() => {
                 if !self.note_reply(&reply) && may_be_down && session.routes().has_crashed {

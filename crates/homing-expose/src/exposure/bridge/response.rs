@@ -123,9 +123,11 @@ pub(super) fn events(first: Option<Message>, outlet: Outlet) -> Response {
         };
         Some((message, outlet))
     });
+
     let known = Arc::new(KnownMessages::default());
     // Messages must not pile up if nobody takes them.
     let wanted = Arc::downgrade(&known);
+
     // Without a first message, a comment makes clients and proxies see the response at once.
     let frames = stream::iter([first]).chain(rest).map(move |message| {
         let line = message.map(|message| match wanted.upgrade() {
@@ -135,6 +137,7 @@ pub(super) fn events(first: Option<Message>, outlet: Outlet) -> Response {
         let event = line.map(|line| ["event: message\ndata: ", &line, "\n\n"].concat());
         Ok(Frame::data(event.map_or(Bytes::from_static(b": keep-alive\n\n"), Bytes::from)))
     });
+
     let mut response = Response::new(BoxBody::new(StreamBody::new(frames)));
     response.headers_mut().insert(CONTENT_TYPE, HeaderValue::from_static(EVENT_STREAM));
     response.headers_mut().insert(CACHE_CONTROL, HeaderValue::from_static("no-cache"));

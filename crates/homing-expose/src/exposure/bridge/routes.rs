@@ -118,10 +118,12 @@ impl Routes {
             }
             return Ok(());
         };
+
         self.check_room()?;
         self.is_cut_off = false;
         self.is_established |= !message.is_greeting();
         self.work.on_request(&message.seen);
+
         let mut pending = Pending {
             route: route.clone(),
             effect: message.seen.effect(),
@@ -131,6 +133,8 @@ impl Routes {
             client_token: message.seen.progress_token.clone(),
             log_level: severity(message, Part::WantedLevel),
         };
+
+        // Stateless clients share the process, so their own IDs and tokens could collide.
         if self.is_stateless {
             self.next_id += 1;
             pending.server_id = self.next_id.to_string();
@@ -138,6 +142,7 @@ impl Routes {
             message.replace(Part::Id, &pending.server_id);
             message.replace(Part::WantedProgress, &pending.server_id);
         }
+
         let key = pending.server_id.clone();
         if self.requests.contains_key(&key) {
             return Err(ApiError::new(Code::Usage, format!("request {key} is still pending")));

@@ -175,6 +175,7 @@ impl Session {
         let (stdout, mut stdin) = tokio::io::split(&mut process.program);
         let restarting = process.watch.restarting();
         let stdout = process.watch.read(stdout, true);
+
         let error = tokio::select! {
             () = restarting => ApiError::new(Code::StreamBroken, "the MCP server was restarted"),
             () = self.read(stdout) => {
@@ -189,13 +190,18 @@ impl Session {
                 ended()
             }
         };
+
         debug!(reason = %error, "closing an MCP session");
         stdin.shutdown().await.ok();
         self.close();
+
         // From here on `post` fails, so no request can be left without a response.
         drop(queue);
         process.watch.owes_answer = self.routes().has_tool_call();
         let failures = self.routes().fail_all(&error);
+
+        // The process is stopped meanwhile, so that a client that does not read cannot keep it
+        // alive.
         let failing = async {
             for (route, failure) in failures {
                 timeout(CHECK_PERIOD, route.output.send(failure)).await.ok();

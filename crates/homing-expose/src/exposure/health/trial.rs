@@ -139,11 +139,14 @@ impl Trials {
             }
             Err(error) => (error, !route.is_excused()),
         };
+
+        // A crash, or a server that does not listen, explains more than the client's error.
         let entry = &self.host.entry;
         let crash = route.monitor.state.borrow().crash.clone();
         if let Some(fault) = crash.or_else(|| self.fault_of_upstream()) {
             return Err(down_error(entry, fault));
         }
+
         let unlisted = ApiError::new(Code::AgentFailed, "the server did not list its tools");
         let failure = match (is_down, route.wants_key()) {
             (true, true) if entry.options.header_file.is_none() => {
@@ -159,6 +162,9 @@ impl Trials {
                 .hint("unless callers bring their own key, add --header-file FILE --replace"),
             (false, false) => unlisted,
         };
+
+        // The server's words may repeat a secret, so they are left out if the secrets cannot be
+        // read.
         let environment = Environment::new(&entry.target, &entry.options);
         let secrets = environment.secrets().map_err(|_| failure.clone())?;
         Err(failure.why(secrets.blank(&error.why.unwrap_or(error.message))))

@@ -50,6 +50,8 @@ pub(super) fn members(
         let verdict = policy.decide_exposed(caller, host, service, ports);
         verdict.allowed.then(|| verdict.permit(fleet))
     };
+
+    // Only a selector that fares differently from any other member gets a line of its own.
     let of_anyone = permit_of(&Selector::Any);
     let mut special = Vec::new();
     let mut all = Vec::new();
@@ -61,6 +63,7 @@ pub(super) fn members(
             special.push(who);
         }
     }
+
     let but = if special.is_empty() { "" } else { " other than " };
     let who = format!("every member of {fleet}{but}{}", special.join(", "));
     all.extend(of_anyone.map(|permit| describe(who, &permit)));

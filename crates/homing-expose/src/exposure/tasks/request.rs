@@ -33,6 +33,7 @@ pub(crate) async fn screen(
 ) -> Result<Option<Box<Reader>>, Box<Response<Full<Bytes>>>> {
     let Some(sign) = signs.of_tasks(request, &caller) else { return Ok(None) };
     let mut asked = Asked { has_session: signs.has_session, ..Asked::default() };
+
     // Another program may stream its JSON, or wait to be asked for it, so such a body is not awaited.
     // An agent's first task still gets its owner, from the response.
     let has_length = request.body().held.size_hint().exact().is_some();
@@ -40,15 +41,19 @@ pub(crate) async fn screen(
         asked.is_unread = true;
         return Ok(Some(Box::new(Reader::new(caller, asked, None, true))));
     }
+
     if sign == Sign::Agent && is_rest(request, signs, &caller, context).await {
         screen_url(request, &caller, &mut asked).ok_or_else(|| refusal(&Doubt::Size.into()))?;
     }
+
     let read = Box::pin(screen_body(request, signs, sign, &caller, &mut asked)).await;
     if let Some(why) = read.as_ref().err().filter(|why| !may_pass(why, sign, signs, &caller)) {
         return Err(refusal(why));
     }
     // What was not read may ask for anything.
     asked.starts &= read.is_ok();
+
+    // A GET is no call, but it may open an event stream that shows tasks.
     let listens = request.method() == Method::GET;
     let is_unread_call = match &read {
         Err(why) => sign == Sign::Agent || matches!(why, Unheld::Doubt(Doubt::Size)),
@@ -58,10 +63,15 @@ pub(crate) async fn screen(
     if !is_call && !listens {
         return Ok(None);
     }
+
     // The answer may take long, and until then a context of the caller's choice would be nobody's.
-    if let Some(context) = asked.context.as_ref().filter(|_| asked.starts && caller.is_at_agent()) {
+    if let Some(context) = &asked.context
+        && asked.starts
+        && caller.is_at_agent()
+    {
         caller.claim(Kind::Context, context, None);
     }
+
     if is_call || signs.accepts_events {
         prepare_head(request, sign, &asked);
     }
@@ -130,6 +140,8 @@ async fn screen_body(
     if !signs.is_plain_utf8 && !is_plain_ascii(request.headers()) {
         return Err(Doubt::Encoding.into());
     }
+
+    // Only the start is read at first, so that a body without a message is not held.
     let held = &mut request.body_mut().held;
     let start = timeout(BODY_TIMEOUT, held.read_until(|piece| is_wanted(sign, piece))).await;
     if start.unwrap_or(Err(Doubt::Incomplete))? != Some(true) {
@@ -138,16 +150,19 @@ async fn screen_body(
     if !signs.is_plain_utf8 {
         return Err(Doubt::Encoding.into());
     }
+
     let mut body = match sign {
         Sign::Agent => Json::read(held, caller.spool_folder()).await?,
         Sign::Grpc | Sign::Possible => Json::in_memory(held).await?,
     };
+
     let mut screen = Screen::new(caller, asked);
     let screened = match sign {
         Sign::Grpc => screen.grpc(request.uri().path(), &body.text).map_err(|_| Doubt::Encoding),
         Sign::Agent | Sign::Possible => screen.json(&body.text).map_err(|_| Doubt::Syntax),
     };
     let doubt = screened.as_ref().err().copied();
+
     if let Ok(Some(new)) = screened {
         // The call log names the task that was asked for.
         if let Some(mut watcher) = request.body_mut().watcher.take() {
@@ -155,6 +170,8 @@ async fn screen_body(
         }
         body.text = new.into();
     }
+
+    // The body goes back even if it could not be screened, because it may still be passed on.
     body.put_back(&mut request.body_mut().held);
     state_length(request);
     doubt.map_or(Ok(()), |doubt| Err(doubt.into()))

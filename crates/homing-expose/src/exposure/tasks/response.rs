@@ -52,6 +52,8 @@ impl Reader {
             _ if self.asked.lists || self.asked.starts => Some(Format::Json),
             declared => declared.filter(|_| self.is_call).map(|_| Format::Json),
         });
+
+        // A compressed list is refused, because unread it would show the tasks of other callers.
         let has_answer = response.status().is_success() && !response.body().is_end_stream();
         let is_compressed = is_encoded(response.headers());
         if has_answer && self.asked.lists {
@@ -60,15 +62,18 @@ impl Reader {
             }
             mark_filtered(response.headers_mut());
         }
+
         let Some(format) = format.filter(|_| has_answer && !is_compressed) else {
             return Ok(response.map(ScreenedBody::unread));
         };
         response.extensions_mut().insert(self.caller.removed.clone());
+
         let is_json_list = self.asked.lists && format == Format::Json;
         let output = Output::new(format, self.asked);
         if is_json_list {
             return Box::pin(narrowed(response, output, &self.caller, budget)).await;
         }
+
         let mut known = Weak::new();
         if output.may_change() {
             response.headers_mut().remove(CONTENT_LENGTH);
@@ -77,6 +82,7 @@ impl Reader {
             known = Arc::downgrade(&messages);
             response.extensions_mut().insert(messages);
         }
+
         let reading = Box::new(Reading { caller: self.caller, output, known, end: None });
         Ok(response.map(|body| ScreenedBody { body: Either::Left(body), reading: Some(reading) }))
     }

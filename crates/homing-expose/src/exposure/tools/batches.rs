@@ -47,17 +47,21 @@ pub(super) async fn count(
     if !may_hold(request, scope) {
         return Ok(Admission::default());
     }
+
     let unread = |doubt| Refusal::Doubt(doubt, Bytes::new());
     let is_mcp = scope.signs.is_at_mcp;
     if is_mcp {
         request::check_head(request.headers_mut(), scope.signs).map_err(unread)?;
     }
+
     let body = &mut request.body_mut().held;
     let start = timeout(BODY_TIMEOUT, read_start(body, is_mcp)).await;
     let start = start.unwrap_or(Err(Doubt::Incomplete)).map_err(unread)?;
     let bytes = body.start();
     let is_batch =
         start != Start::Other && (calls_a_tool(&bytes) || (is_mcp && !is_other_data(&bytes)));
+
+    // A batch that cannot be read whole cannot be counted.
     if is_batch && start == Start::TooLarge {
         drop(bytes);
         timeout(BODY_TIMEOUT, body.discard()).await.ok();
@@ -69,6 +73,7 @@ pub(super) async fn count(
         }
         return Ok(Admission::default());
     }
+
     let doubtful = |doubt| Refusal::Doubt(doubt, bytes.clone());
     request::check_head(request.headers_mut(), scope.signs).map_err(doubtful)?;
     let batch = Batch::parse(&bytes).map_err(doubtful)?;

@@ -95,6 +95,7 @@ fn admit(
     let source = &*origin.source;
     let permit = source.permit();
     let view = PermitView { source, tasks, permit: &permit, path: way.http.map(|(_, path)| path) };
+
     let empty = |key| Handling::Answer(offers::empty_list(message, key));
     let tool_of_task;
     let (mcp, handling) = match &message.need {
@@ -114,14 +115,18 @@ fn admit(
             (McpAsk::Session, Handling::Rewrite(offers::narrowed_subscription(message, &view)))
         }
     };
+
     if let Some(denial) = way.feeds.iter().find_map(|path| tool_denial(source, path, mcp)) {
         return Err(denial);
     }
+
+    // An answer to the server's question continues a call that has been counted already.
     let ask = Ask { http: way.http, mcp: Some(mcp) };
     let is_answer = message.may_answer() && source.answers_question(&message.seen);
     let is_call = message.is_call() && !is_answer;
     let counts = (is_call || way.always_counts) && !take(&mut way.is_counted);
     let rule = if counts { source.admit(&ask)? } else { source.decide(&ask)? };
+
     origin.on_admitted(rule);
     Ok(handling)
 }

@@ -71,6 +71,7 @@ pub(super) async fn admit(
     let method = request.method().clone();
     let permit = scope.calls.permit();
     let plain = Ask { http: Some((method.as_str(), path.as_str())), mcp: None };
+
     let is_endpoint = is_announced
         || permit.is_mcp_endpoint(&path)
         // What has been learnt changes how requests count, and opens no path.
@@ -80,11 +81,13 @@ pub(super) async fn admit(
         ask(&mut inbound.origin, &plain, true)?;
         return batches::count(request, inbound, scope).await;
     }
+
     let body = read(&mut request.body_mut().held).await.map_err(unread)?;
     // The permit may have changed while the body arrived.
     let is_open = scope.calls.permit().decide(&plain).allows;
     let doubtful = |doubt| Refusal::Doubt(doubt, body.clone());
     check_head(request.headers_mut(), scope.signs).map_err(doubtful)?;
+
     let headers = request.headers();
     let batch = match Batch::parse(&body) {
         Ok(batch) if is_open || (is_endpoint && method == Method::POST) => batch,
@@ -92,6 +95,7 @@ pub(super) async fn admit(
         _ if headers.contains_key(METHOD) || headers.contains_key(NAME) => {
             return Err(doubtful(Doubt::Header));
         }
+        // What is not judged by its messages is asked as plain HTTP, or as a part of the session.
         parsed => {
             // JSON-RPC has no part in signing in, and metadata is asked for without a body.
             let step =
@@ -100,6 +104,7 @@ pub(super) async fn admit(
             let mcp = (is_session || step.is_some()).then_some(McpAsk::Session);
             let counts = mcp.is_none() || scope.always_counts || Upgrade::of(request).is_some();
             ask(&mut inbound.origin, &Ask { mcp, ..plain }, counts)?;
+
             // A web page must not be a way round a denial or a rate.
             let is_spared = !scope.always_counts && permit.meter(&plain).rate.is_some();
             let needs_mcp = is_session && (!is_open || is_spared);
@@ -110,14 +115,18 @@ pub(super) async fn admit(
                     request.headers_mut().remove(name);
                 }
             }
+
             state_length(request);
             return Ok(Admission { needs_mcp, needs_metadata, ..Admission::default() });
         }
     };
+
+    // The server must take the body for what is judged here, and may go by the headers.
     if Framing::declared(headers) != Some(Framing::Json) {
         return Err(doubtful(Doubt::Encoding));
     }
     batch.check_headers(headers).map_err(doubtful)?;
+
     let feeds = scope.state.feeds.paths(scope.peer, request.uri());
     let always_counts = scope.always_counts;
     let way = Way { http: plain.http, feeds: &feeds, always_counts, is_counted: false };

@@ -86,18 +86,23 @@ impl Exchange {
         if status == StatusCode::UNAUTHORIZED {
             scope.state.sign_in.lock().on_challenge(response.headers());
         }
+
+        // In HTTP+SSE, the client expects every response on its event stream, and so also ours.
         if let Some(feed) = &self.feed {
             if let Some(answered) = &admission.answered {
                 feed.answers.send(events(&answered.responses).into()).await.ok();
             }
             return response.map(Either::Left);
         }
+
         if let Some(trial) = &self.dialogue.trial {
             trial.on_status(status);
         }
         if admission.needs_metadata && status.is_success() {
             return metadata(response.map(B::boxed_unsync), scope).await.map(Either::Right);
         }
+
+        // A rule for tools must not open a web page, so the response has to look like MCP's.
         let is_mcp = match Framing::declared(response.headers()) {
             Some(Framing::Events) => true,
             declared if head.method == Method::POST => is_bare(&response) || declared.is_some(),
@@ -106,9 +111,11 @@ impl Exchange {
         if admission.needs_mcp && status.is_success() && !is_mcp {
             return not_found("there is no MCP server at this path").map(Either::Right);
         }
+
         if head.method != Method::GET || admission.is_judged || self.is_rest {
             return self.pass_responses(response, scope).await;
         }
+
         // The handshake has promised news of the caller's tools, also for a server that sends none.
         let is_declined = scope.signs.listens && status == StatusCode::METHOD_NOT_ALLOWED;
         if is_declined && scope.calls.permit().names_tools() {
@@ -130,18 +137,29 @@ impl Exchange {
         let Self { head, admission, dialogue, .. } = self;
         let known = response.extensions_mut().remove::<Arc<KnownMessages>>();
         let framing = Framing::of(response.headers());
+
+        // Rules cannot be applied to a compressed response, so it must not reach the caller.
         if admission.is_judged && framing != Framing::declared(response.headers()) {
             return compressed().map(Either::Right);
         }
+
         dialogue.pending.on_status(response.status(), framing.is_some());
+
+        // The answers to the messages that were left out of a batch join the server's, or stand
+        // alone if it has sent none.
         let mut answers = Vec::new();
-        if let Some(answered) = admission.answered.filter(|_| response.status().is_success()) {
+        if response.status().is_success()
+            && let Some(answered) = admission.answered
+        {
             if framing.is_none() || is_bare(&response) {
                 return answer_messages(answered).map(Either::Right);
             }
             answers = answered.responses;
         }
+
         let Some(framing) = framing else { return response.map(Either::Left) };
+
+        // Without judged messages or subscriptions nothing changes, so the bytes are only watched.
         let subscribes = dialogue.listeners.lock().has_subscriptions();
         if !admission.is_judged && !subscribes {
             if !dialogue.awaits_response() {
@@ -154,6 +172,7 @@ impl Exchange {
             };
             return response.map(|body| Either::Right(Watched { body, watcher }.boxed_unsync()));
         }
+
         let outbound = head.outbound(framing, dialogue.clone(), scope);
         let mut response = response.map(|body| {
             let mut body = Filtered::new(body.boxed_unsync(), framing, outbound);

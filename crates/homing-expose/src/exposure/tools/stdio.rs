@@ -279,6 +279,8 @@ impl<W: AsyncWrite + Unpin> AsyncWrite for Input<'_, W> {
         if bytes.is_empty() {
             return Pin::new(&mut this.stdin).poll_write(cx, bytes);
         }
+
+        // A write that is repeated has been taken already, and must not be judged a second time.
         if this.taken == 0 {
             if let Some(Err(unfit)) = this.lines.roots {
                 return Poll::Ready(Err(io::Error::other(unfit)));
@@ -298,6 +300,7 @@ impl<W: AsyncWrite + Unpin> AsyncWrite for Input<'_, W> {
             }
             this.taken = bytes.len();
         }
+
         let drained = ready!(this.poll_drain(cx));
         let taken = std::mem::take(&mut this.taken);
         Poll::Ready(drained.map(|()| taken))
@@ -361,6 +364,9 @@ impl<R: AsyncRead + Unpin> AsyncRead for Output<R> {
                 this.inserted.close();
                 break;
             }
+
+            // The bytes are read straight into the caller's buffer, and taken back out only if the
+            // sieve has others in their place.
             let before = buffer.filled().len();
             ready!(Pin::new(&mut this.stdout).poll_read(cx, buffer))?;
             let read = &buffer.filled()[before..];
@@ -374,6 +380,7 @@ impl<R: AsyncRead + Unpin> AsyncRead for Output<R> {
                 return Poll::Ready(Ok(()));
             }
         }
+
         let some = this.ready.len().min(buffer.remaining());
         buffer.put_slice(&this.ready.split_to(some));
         Poll::Ready(Ok(()))
