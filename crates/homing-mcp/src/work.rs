@@ -227,12 +227,15 @@ impl<C: Copy + Ord> Ledger<C> {
         if method.is_some_and(Method::is_ping) {
             return;
         }
+
         let starts = method.is_some_and(|method| method.effect == Effect::Starts);
         let caller = open.channel.caller;
         match &seen.task {
             Some(task) => self.held.on_interest(now, caller, task, starts || seen.has_answers),
             None => self.held.on_answers(caller, seen),
         }
+
+        // A client that never gets responses must not make the list grow without end.
         if open.requests.len() == REQUESTS_MAX {
             open.requests.pop_front();
         }

@@ -251,6 +251,7 @@ impl Router {
             }
             return;
         };
+
         if seen.id.is_some() {
             leg.questions.push_back(Seen::clone(seen));
             leg.questions.drain(..leg.questions.len().saturating_sub(QUESTIONS_MAX));
@@ -268,11 +269,15 @@ impl Router {
             && let Some(id) = &seen.subscription
             && let Some(request) = self.requests.get_mut(id)
         {
+            // A subscription that works has its attempts back. Each leg acknowledges it, but the
+            // client is told only once.
             request.sends = 0;
             if std::mem::replace(&mut request.is_acknowledged, true) {
                 return;
             }
         }
+
+        // Two legs may use the same ID, so it is marked with the leg that is to get the reply.
         if let Some(line) = renumber::mark(&message.line, seen, number) {
             message.line = line;
         }

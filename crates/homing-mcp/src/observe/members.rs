@@ -244,12 +244,14 @@ fn keep_meaningful(seen: &mut Seen) {
         Some(Subject::Prompt) => seen.prompt = name,
         _ => {}
     }
+
     if !entry.is_some_and(|it| it.subject == Subject::Resource || it.effect == Effect::Sets) {
         seen.resource = None;
     }
     if !entry.is_some_and(|it| it.effect == Effect::Ends && it.tie == Tie::Request) {
         seen.cancels = None;
     }
+
     let tie = entry.map(|entry| entry.tie);
     if seen.method.is_some() && tie != Some(Tie::Task) {
         seen.task = None;
@@ -258,6 +260,7 @@ fn keep_meaningful(seen: &mut Seen) {
     if seen.method.is_some() && tie != Some(Tie::Question) {
         seen.request_state = None;
     }
+
     if seen.task.is_none() {
         seen.state = None;
         seen.has_result = false;

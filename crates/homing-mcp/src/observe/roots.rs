@@ -105,6 +105,7 @@ impl RootsFilter {
         if !self.is_in_step || !begins_alike || has_break {
             return self.push_to_all(line.to_vec(), found);
         }
+
         let (first, others) = self.passes.split_first_mut().expect("there is a pass");
         let mut message = None;
         let mut has_several = false;
@@ -113,6 +114,8 @@ impl RootsFilter {
         if !first.held.is_empty() || has_several {
             return self.push_to_others(passed, found);
         }
+
+        // The other passes would have read the same, so they take the first one's state over.
         for pass in others {
             pass.is_mcp = first.is_mcp;
             pass.restart();
@@ -122,6 +125,7 @@ impl RootsFilter {
             }
         }
         self.is_in_step = complete.is_none() || self.is_between_messages();
+
         if let Some(seen) = message {
             found(seen);
         }

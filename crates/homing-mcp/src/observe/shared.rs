@@ -101,8 +101,10 @@ impl SharedObserver {
         let start = self.position;
         self.position += bytes.len() as u64;
         let is_passed = |end: u64| start < end && end <= self.position;
+
         let mut state = self.reading.lock();
         let State { observer, read_bytes, found: known, is_kept } = &mut *state;
+        // First come the messages that the other observer has found in these bytes.
         if *is_kept {
             for (_, seen) in known.iter().filter(|(end, _)| is_passed(*end)) {
                 found(seen.clone());
@@ -112,12 +114,16 @@ impl SharedObserver {
                 found(seen);
             }
         }
+
         let mut unread = bytes.get((*read_bytes - start) as usize..).unwrap_or_default();
         let observer = observer.get_or_insert_with(|| Observer::new(self.framing));
+
+        // With no other observer left, nobody needs the messages kept or their positions.
         if !*is_kept && Arc::strong_count(&self.reading.0) == 1 {
             *read_bytes += unread.len() as u64;
             return observer.push(unread, |seen| found(Arc::new(seen)));
         }
+
         let known_max = if *is_kept { KEPT_MAX } else { AHEAD_MAX };
         while !unread.is_empty() {
             // Line by line, so that a message's position lies within its own event.

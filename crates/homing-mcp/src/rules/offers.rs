@@ -71,26 +71,32 @@ pub(super) fn narrowed_response(response: &str, view: &dyn View) -> Option<Strin
         #[serde(rename = "taskId")]
         id: String,
     }
+
+    // An item that cannot be read is hidden too.
     let shows_tool =
         |it: &str| serde_json::from_str(it).is_ok_and(|it: Tool| view.shows_tool(&it.name));
     let shows_task =
         |it: &str| serde_json::from_str(it).is_ok_and(|it: Task| view.shows_task(&it.id));
+
     let mut envelope: Object = serde_json::from_str(response).ok()?;
     let mut is_offer = false;
     edit(&mut envelope, "result", &mut |result| {
         is_offer |= retain(result, "tools", &shows_tool);
         is_offer |= !view.shows_rest() && retain(result, "tasks", &shows_task);
         is_offer |= edit(result, "capabilities", &mut |all| narrow_capabilities(all, view));
+
         // The offer is this caller's own, even a page that lost nothing, so no cache may share it.
         // Clients take a lifetime without a scope for public (MCP 2026-07-28).
         if result.contains_key("cacheScope") || result.contains_key("ttlMs") {
             result.insert("cacheScope".to_owned(), raw(&"private"));
         }
+
         // The server cannot know when a rule will change, and not every client listens for that.
         if let Some(lifetime) = result.get_mut("ttlMs") {
             *lifetime = raw(&0);
         }
     });
+
     is_offer.then(|| raw(&envelope).to_string())
 }
 

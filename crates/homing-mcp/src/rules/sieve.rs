@@ -90,6 +90,7 @@ impl Sieve {
             }
             return None;
         }
+
         self.observe();
         let length = bytes.len();
         let mut passed = Vec::new();
@@ -101,12 +102,15 @@ impl Sieve {
                 passed.append(&mut self.hold(piece, audience));
                 continue;
             }
+
+            // A piece in the middle of a unit that is not held passes without being copied.
             self.watch(piece, audience);
             if piece.len() == length {
                 return None;
             }
             passed.extend_from_slice(piece);
         }
+
         Some(passed.into())
     }
 

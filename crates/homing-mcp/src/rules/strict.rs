@@ -153,11 +153,14 @@ impl<'a> Message<'a> {
         if !members.are_distinct(&ENVELOPE_KEYS) {
             return Err(Doubt::Key);
         }
+
+        // A message that is both a reply and a call could be taken for either.
         let is_reply = members.get("result").or(members.get("error")).is_some();
         let method = members.get("method").map(name).transpose()?;
         if is_reply == method.is_some() {
             return Err(Doubt::Shape);
         }
+
         let id = members.get("id").filter(|_| !is_reply);
         // No valid ID is an array or an object, and as a `Value` one can take sixty times its length.
         if id.is_some_and(|id| {
@@ -167,10 +170,12 @@ impl<'a> Message<'a> {
         }
         let id = id.map(|id| serde_json::from_str::<Value>(id.get())).transpose();
         let id = id.map_err(|_| Doubt::Shape)?;
+
         let need = match &method {
             Some(method) => Need::of(method, id.as_ref(), params.as_ref())?,
             None => Need::Session,
         };
+
         let text = text.trim_ascii();
         let params = params.unwrap_or_default();
         let mut observer = Observer::new(Framing::Json);

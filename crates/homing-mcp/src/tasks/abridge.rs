@@ -65,6 +65,8 @@ impl Abridger {
                 self.text.extend_from_slice(&bytes[..plain]);
                 bytes = &bytes[plain..];
             }
+
+            // No parser sees the strings that are set aside, so their escapes are checked here.
             let Some(&byte) = bytes.split_off_first() else { break };
             self.escape = match (self.escape, byte) {
                 (Escape::None, b'\\') => Escape::Begun,
@@ -77,6 +79,8 @@ impl Abridger {
             };
             self.text.push(byte);
         }
+
+        // A long string is set aside before it ends, so that it is never held whole.
         if let Some((start, _)) = self.string
             && self.text.len() - start >= LONG_BYTES
         {

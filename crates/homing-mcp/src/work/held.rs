@@ -119,9 +119,12 @@ impl<C: Copy + Ord> Held<C> {
 
     pub(super) fn on_response(&mut self, now: Duration, request: &Request<C>, seen: &Seen) {
         let caller = request.channel.caller;
-        if let Some(context) = seen.context.clone().filter(|_| request.is_a2a()) {
+        if request.is_a2a()
+            && let Some(context) = seen.context.clone()
+        {
             self.insert(now, Handle::Context(context), request, Stage::Done);
         }
+
         if let Some((task, state)) = seen.task.as_ref().zip(seen.state) {
             let is_announced = request.creates && request.task.is_none();
             if is_announced || self.task(caller, task).is_none() {
@@ -145,6 +148,8 @@ impl<C: Copy + Ord> Held<C> {
             let stage = if seen.request_state.is_some() { Stage::Waiting } else { Stage::Done };
             self.insert(now, handle, request, stage).questions = questions;
         }
+
+        // An error means that the server has not agreed to push anything.
         if request.asks_for_push
             && seen.error_code.is_none()
             && let Some(task) = request.task.as_ref().or(seen.task.as_ref())
