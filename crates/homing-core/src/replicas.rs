@@ -147,6 +147,7 @@ impl Chooser {
                 continue;
             }
             changed.push(peer);
+
             let known = self.members.remove(&peer);
             if let Some(member) = &known {
                 self.listing -= usize::from(member.is_listing());
@@ -161,17 +162,22 @@ impl Chooser {
             self.listing += usize::from(member.is_listing());
             self.members.insert(peer, member);
         }
+
+        // Members that do not list the service are usable only while none does, so every member is
+        // judged again when that changes.
         if was_listed != (self.listing > 0) {
             self.usable.clear();
             self.by_load.clear();
             changed.extend(self.members.keys().copied());
         }
+
         for member in changed.iter().filter_map(|peer| self.members.get(peer)) {
             if member.replica.health == ReplicaHealth::Ready && self.may_offer(&member.replica) {
                 self.usable.insert(member.rank);
                 self.by_load.insert((member.open, member.rank));
             }
         }
+
         changed
     }
 
@@ -242,6 +248,7 @@ impl Chooser {
         };
         let subset: Vec<_> =
             self.usable.iter().copied().filter_map(candidate).take(SUBSET).collect();
+
         let paths = || subset.iter().filter_map(|member| member.settled_path(now));
         let nearest = paths().map(|path| path.rtt).min().unwrap_or_default();
         let class = |path: Path| {
@@ -249,6 +256,7 @@ impl Chooser {
         };
         // A replica that is not measured yet neither starves nor takes all the calls.
         let best_class = paths().map(class).min().unwrap_or_default();
+
         let is_busy = self.open >= SUBSET;
         let prefers_idle = is_busy || self.answer_time >= SLOW_ANSWER;
         let cost = |member: &Member| {
@@ -259,6 +267,7 @@ impl Chooser {
         if !is_busy {
             return within;
         }
+
         // A tie goes to the earlier in the order, so no more members are linked than calls are open.
         let beyond = self.by_load.iter().map(|(_, rank)| *rank).filter_map(candidate).take(SUBSET);
         within.into_iter().chain(beyond).min_by_key(|member| cost(member))

@@ -107,16 +107,20 @@ impl Context<'_, Directory> {
     /// Stores another identity's verified record if it is the latest.
     fn accept(&mut self, record: &Record, from: Option<LinkId>) {
         let peer = record.node_id();
+
+        // A conflicting record need not be the latest, so the evidence is taken first.
         if let Some(first) = self.own().known.equivocation(record) {
             self.notify(Event::Equivocation { peer, sequence: record.sequence });
             self.audit_equivocation(&first, record);
             self.persist(vec![Write::Evidence { first, second: record.clone() }]);
         }
+
         let old = match self.directory.known.freshness(record) {
             Freshness::Same | Freshness::Older => return,
             Freshness::First => None,
             Freshness::Newer { old } => Some(*old),
         };
+
         let durable =
             self.settings.public || self.is_related(peer) || record.certificate().is_some();
         if durable {
@@ -128,6 +132,7 @@ impl Context<'_, Directory> {
             self.output(Output::PermitsChanged { peer: Some(peer) });
         }
         self.make_room(peer);
+
         debug!(peer = %peer.fmt_short(), seq = record.sequence.0, "record kept");
         if old.as_ref().is_some_and(|old| old.instance != record.instance) {
             info!(peer = %peer.fmt_short(), seq = record.sequence.0, "peer moved");
@@ -139,6 +144,7 @@ impl Context<'_, Directory> {
         if let Some(old) = old.filter(|old| old.generation() < record.generation()) {
             self.on_new_key(record, old.generation() < record.epoch());
         }
+
         self.emit(Change::RecordAccepted { record: Box::new(record.clone()), from });
     }
 

@@ -81,12 +81,17 @@ impl Agent {
     /// Before `Hello`, a link may carry only `Bye`, probes and records, which verify themselves.
     pub(super) fn dispatch(&mut self, id: LinkId, message: Message) {
         let Some(link) = self.state.connections.links.link(id) else { return };
+
+        // The parts tick after every message but probes, paces and those of the protocols, which
+        // ask for their own wakeups.
         match (message, link.peer()) {
             (Message::Ping(token), _) => return self.part::<Connections>().on_ping(id, token),
             (Message::Pace(millis), _) => return self.part::<Connections>().on_pace(id, millis),
             (Message::Pong(token), _) => return self.part::<Connections>().on_pong(id, token),
             (Message::Bye(reason), _) => {
-                if let Some(dial) = link.dial.filter(|_| reason == ByeReason::Overload) {
+                if reason == ByeReason::Overload
+                    && let Some(dial) = link.dial
+                {
                     self.part::<Dialer>().on_overloaded(dial);
                 }
                 self.part::<Connections>().on_bye(id, reason);
@@ -136,6 +141,7 @@ impl Agent {
             }
             (message, Some(peer)) => return self.deliver(id, peer, &message),
         }
+
         self.wake_now();
     }
 

@@ -55,6 +55,7 @@ impl Part for Context<'_, Lookups> {
         if let Some(peer) = change.peer() {
             self.rank_neighbour(peer);
         }
+
         match change {
             Change::AccessChanged(None) => {
                 for peer in self.connections.links.peers().collect::<Vec<_>>() {
@@ -172,6 +173,9 @@ impl Context<'_, Lookups> {
         if self.lookups.resolver.is_in_flight(key) {
             return;
         }
+
+        // An agent that is still joining may get neighbours soon. Any other has nobody to wait for
+        // if it has none.
         let now = self.now;
         let neighbours: Vec<_> = neighbours(self).collect();
         let timeout = match (is_joining(self), neighbours.is_empty()) {
@@ -179,6 +183,7 @@ impl Context<'_, Lookups> {
             (false, false) => LOOKUP_TIMEOUT,
             (false, true) => Duration::ZERO,
         };
+
         let known = &self.directory.known;
         let is_known = matches!(key, LookupKey::NodeId(id) if known.valid(now, *id).is_some());
         let gossips = self.settings.gossip.is_some();
@@ -188,10 +193,12 @@ impl Context<'_, Lookups> {
         {
             return self.emit(Change::LookupEnded { key: key.clone(), lookup: None });
         }
+
         // A name can have several claimants, so neighbours are asked even after a hit.
         if self.find_in_gossip(key) && !matches!(key, LookupKey::Name(_)) {
             return;
         }
+
         if gossips {
             self.own().resolver.enter(now.mono, key, Layer::Neighbours, timeout);
         }

@@ -24,11 +24,14 @@ impl Meaning {
         let fleets = &state.fleets.machine;
         let LookupKey::Name(name) = naming::lookup_key(reference) else { return Ok(None) };
         let mut holders = fleets.holders(now, naming::fleet_of(reference), &name);
-        let saved = saved.filter(|it| **it != Self::default());
-        let was_member = saved.is_some_and(|it| it.holder.is_some() && !it.fleets.is_empty());
+
+        let saved = saved.filter(|saved| **saved != Self::default());
+        let was_member =
+            saved.is_some_and(|saved| saved.holder.is_some() && !saved.fleets.is_empty());
         if !was_member && (holders.is_empty() || naming::is_personal(state, now, reference)) {
             return Ok(None);
         }
+
         // A member that has only been renamed has not been replaced.
         let is_renamed = |peer| {
             let own = fleets.place_of(now, peer).and_then(|it| it.name.as_ref());
@@ -37,6 +40,9 @@ impl Meaning {
         if was_member && saved.and_then(|it| it.holder).is_some_and(is_renamed) {
             return Ok(saved.cloned());
         }
+
+        // The name passes only to a holder that may succeed the saved one. Among several, the one
+        // in the same fleets as before is meant.
         let stranger = holders.first().and_then(|it| it.holder);
         holders.retain(|holder| saved.is_none_or(|it| it.passes_to(holder)));
         if let Some(first) = holders.first() {
@@ -44,6 +50,7 @@ impl Meaning {
             let known = holders.iter().find(|it| saved.is_some_and(|old| old.fleets == it.fleets));
             return Ok(known.or((!is_ambiguous).then_some(first)).cloned());
         }
+
         // The agent that was meant may have another name by now.
         let is_there =
             |peer| fleets.place_of(now, peer).is_some() || (!was_member && state.is_pairwise(peer));

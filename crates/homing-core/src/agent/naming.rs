@@ -26,6 +26,7 @@ pub(super) fn resolve(
     if let Some(member) = member(state, now, reference)? {
         return Ok(settled(member));
     }
+
     let found = match reference {
         PeerRef::NodeId(id) => Some(*id).filter(|id| knows(state, *id)),
         PeerRef::Member(_) => None,
@@ -43,11 +44,13 @@ pub(super) fn resolve(
                     None => Ok(found),
                 };
             }
+
             let mut ids = state.fleets.machine.ids_with_prefix(name);
             ids.extend(known_ids(state));
             names::by_prefix(name, ids.into_iter()).transpose()?
         }
     };
+
     found.map(settled).ok_or_else(|| Failure::NotFound { what: reference.to_string(), asked })
 }
 

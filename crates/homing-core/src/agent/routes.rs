@@ -174,6 +174,7 @@ pub(super) fn to_seed(state: &State, seed: &Seed) -> Vec<Route> {
             route.into_iter().chain(to_sockets(&direct)).collect()
         }
     };
+
     match seed.peer {
         Some(peer) => with_leads(state, peer, routes),
         None => routes,

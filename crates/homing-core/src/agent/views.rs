@@ -302,6 +302,7 @@ impl Agent {
         if !connections.links.is_connected(peer) {
             access = access.on_return();
         }
+
         let (relation, door) = (access.relation(), connections.doors.get(&peer));
         let name = match relation {
             Relation::Member => state.fleets.machine.name_of(now, peer),
@@ -310,6 +311,7 @@ impl Agent {
             }
             _ => naming::claimed_name(state, peer),
         };
+
         let link_view = |link: &Link| {
             link.proven.map(|proven| LinkView {
                 link: link.id,
@@ -321,6 +323,7 @@ impl Agent {
                 rtt: link.liveness.rtt,
             })
         };
+
         PeerView {
             node_id: peer,
             alias: state.directory.names.alias_of(peer).cloned(),

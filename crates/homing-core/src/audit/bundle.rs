@@ -90,15 +90,20 @@ impl ProofBundle {
         if self.schema != BUNDLE_SCHEMA {
             return Err(BundleError::Schema { got: self.schema.chars().take(64).collect() });
         }
+
+        // The items cost signature checks, so the lists are bounded before any of them is read.
         let bounded = self.delegations.len() <= NOTE_SIGNATURES_MAX + 1
             && self.witnesses.len() <= NOTE_SIGNATURES_MAX
             && self.anchors.len() <= ANCHORS_MAX;
         if !bounded {
             return Err(BundleError::Shape("too many delegations, witnesses or anchors"));
         }
+
         let delegations = read_delegations(&self.delegations)?;
         let log: NoteKey = self.log_key.parse().map_err(BundleError::LogKey)?;
         let owner = delegated(&delegations, &log, PURPOSE_LOG).ok_or(BundleError::Undelegated)?;
+
+        // An entry names its own log, so that another log cannot pass it off as its own.
         let proof = TlogProof::parse(&self.proof)?;
         let bytes = decode(&self.entry).ok_or(BundleError::Shape("the entry is not base64"))?;
         let entry = UnverifiedEntry::parse(&bytes)?.verify()?;
@@ -106,10 +111,12 @@ impl ProofBundle {
             return Err(BundleError::OtherLog { origin: log.name });
         }
         check_keys(&entry, &delegations)?;
+
         let checkpoint = proof.verify(&bytes, &log)?;
         let cosignatures = read_cosignatures(&self.witnesses, &proof.checkpoint, &delegations)?;
         check_times(entry.time, &cosignatures)?;
         let anchored = self.read_anchors(&checkpoint, &log)?;
+
         let index = proof.inclusion.index;
         Ok(Verified { entry, index, checkpoint, owner, cosignatures, anchored })
     }

@@ -263,9 +263,15 @@ pub fn is_consistent(old: u64, old_root: &Hash, size: u64, root: &Hash, proof: &
     if old >= size {
         return old == size && proof.is_empty() && old_root == root;
     }
+
+    // An old tree whose size is a power of two is a subtree of the new one, so the proof omits its
+    // root.
     let mut path = proof.iter();
     let first = if old.is_power_of_two() { Some(old_root) } else { path.next() };
     let Some(first) = first else { return false };
+
+    // Both roots are rebuilt from the same path. A sibling on the left belongs to both trees, and
+    // one on the right only to the new tree.
     let shift = (old - 1).trailing_ones();
     let (mut at, mut last) = ((old - 1) >> shift, (size - 1) >> shift);
     let (mut from_old, mut from_new) = (*first, *first);
@@ -284,6 +290,7 @@ pub fn is_consistent(old: u64, old_root: &Hash, size: u64, root: &Hash, proof: &
         }
         (at, last) = (at >> 1, last >> 1);
     }
+
     last == 0 && from_old == *old_root && from_new == *root
 }
 

@@ -44,17 +44,20 @@ impl Watch {
             }
             self.logs.retain(|_, log| log.owner != owner || log.epoch == epoch);
         }
+
         if !self.logs.contains_key(&head.origin) && !self.has_room(owner) {
             return None;
         }
         let fresh =
             || WatchedLog { owner, epoch, delegation: delegation.to_vec(), heads: VecDeque::new() };
         let log = self.logs.entry(head.origin.clone()).or_insert_with(fresh);
+
         if let Some((known, first)) = log.heads.iter().find(|(known, _)| known.size == head.size) {
             let (first, second) = (first.clone(), note.to_owned());
             let fork = Fork { delegation: log.delegation.clone(), first, second };
             return (known.root != head.root).then_some(fork);
         }
+
         let at = log.heads.partition_point(|(known, _)| known.size < head.size);
         log.heads.insert(at, (head.clone(), note.to_owned()));
         if log.heads.len() > HEADS_SEEN_MAX {

@@ -157,6 +157,7 @@ impl Witness {
         let public = cosigner.key().key;
         // A fixed time makes the delegation identical in every run.
         let delegation = key.delegate(public, PURPOSE_COSIGNER, &name, Wall(0));
+
         let read = |held: StoredCheckpoint| {
             let (owner, key) = read_log(&held.delegation)?;
             let head = read_head(&held.note, &key)?.1;
@@ -166,10 +167,13 @@ impl Witness {
             ))
         };
         let logs: BTreeMap<String, Log> = held.into_iter().filter_map(read).collect();
+
+        // The watch is kept only in memory, so it starts from the checkpoints that were cosigned.
         let mut watch = Watch::default();
         for log in logs.values() {
             watch.see(log.owner, &log.held.delegation, &log.head, &log.held.note);
         }
+
         let (own, up, outputs) = (None, BTreeMap::new(), VecDeque::new());
         Self {
             me,
@@ -362,6 +366,7 @@ impl Witness {
                 own.gate = Gate::Refused;
                 return self.outputs.push_back(WitnessOutput::Refuse(why));
             }
+
             if head.size > own.head.1.size {
                 own.head = (note.clone(), head);
             }
@@ -406,6 +411,7 @@ impl Witness {
         let Some(peer) = own.witnesses.get_mut(&from) else { return };
         peer.since = None;
         let submitted_from = peer.holds.filter(|_| peer.submitted.is_some());
+
         // After a theft, a witness may hold a log that the thief has given the same origin.
         let is_imitation =
             || epoch_of(&own.delegation) > Generation::ROOT && read_head(note, &own.key).is_none();
@@ -421,6 +427,7 @@ impl Witness {
                 let delegation = own.delegation.clone();
                 self.keep_fork(Fork { delegation, first, second: theirs.to_string() });
             }
+
             let Some(own) = &mut self.own else { return };
             if head.size > size || contradicts {
                 own.gate = Gate::Refused;
@@ -436,10 +443,12 @@ impl Witness {
                 self.outputs.push_back(WitnessOutput::Refuse(why));
                 return;
             }
+
             if let Some(peer) = own.witnesses.get_mut(&from) {
                 (peer.holds, peer.head) = (Some(head.size), Some(head));
             }
         }
+
         let Some(own) = &mut self.own else { return };
         let all = own.witnesses.values().all(|peer| peer.holds.is_some());
         match own.gate {
@@ -457,6 +466,8 @@ impl Witness {
         let Ok(head) = Checkpoint::parse(&cosigned.text) else { return };
         let Ok(line) = NoteSignature::parse(cosigned.line.trim_end()) else { return };
         let Ok(verified) = Delegation::verify(&cosigned.delegation) else { return };
+
+        // The key must be the one that the sender itself has delegated for cosigning.
         let fits = verified.purpose == PURPOSE_COSIGNER
             && verified.identity.node_id() == from
             && verified.name == cosigner_name(&from);
@@ -466,6 +477,7 @@ impl Witness {
         if Cosignature::verify(&cosigned.text, &line, &key).is_err() {
             return;
         }
+
         let Some(peer) = own.witnesses.get_mut(&from) else { return };
         let Some(note) = peer.submitted.take().filter(|note| note.text == cosigned.text) else {
             return;
@@ -476,6 +488,9 @@ impl Witness {
         if head.size < own.head.1.size {
             own.submit_at.get_or_insert(now.mono.after(SUBMIT_DELAY));
         }
+
+        // Cosignatures can share a note only if they sign the same text, so only those of the
+        // latest checkpoint are collected.
         if head.size < own.collected.1 {
             return;
         }
@@ -486,6 +501,7 @@ impl Witness {
             return;
         }
         own.collected.2.insert(from, (line, verified));
+
         let mut note = note;
         note.signatures.extend(own.collected.2.values().map(|(line, _)| line.clone()));
         let delegations = own.collected.2.values().map(|(_, verified)| verified.clone()).collect();

@@ -474,6 +474,7 @@ impl Fleets {
             let counted = ledger.invitations().filter(|(_, invitation)| {
                 invitation.limit.is_some_and(|limit| limit.counter == self.key.public())
             });
+
             FleetView {
                 ledger: ledger.clone(),
                 membership: own.cloned(),
@@ -498,6 +499,7 @@ impl Fleets {
                 },
             }
         };
+
         self.involved().map(view).collect()
     }
 }

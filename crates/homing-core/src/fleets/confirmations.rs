@@ -64,13 +64,17 @@ impl Fleets {
         for notice in notices {
             let id = notice.fleet();
             let directory = self.fleets.get(&id).map(|fleet| &fleet.directory);
-            let Some(node) = directory.and_then(|d| d.awaits(now.wall, &notice)) else { continue };
+            let Some(node) = directory.and_then(|d| d.awaits(now.wall, &notice)) else {
+                continue;
+            };
             is_needed = true;
             if node == self.me {
                 self.set_pending(id, node, Some(notice));
                 self.renew(now, id);
                 continue;
             }
+
+            // The hubs get it too, because a carrier holds it for a member that is away.
             let hubs = self.following_hubs(id).filter(|(other, peer)| {
                 *other != node
                     && (peer.info.seed || peer.info.public)
@@ -80,6 +84,7 @@ impl Fleets {
             for other in hubs.map(|(other, _)| other).chain(member).filter(|other| *other != from) {
                 outgoing.entry((other, id)).or_default().push(notice.clone());
             }
+
             self.set_pending(id, node, Some(notice));
             if !self.peers.contains_key(&node) {
                 // The confirmation may give an absent member its place, or another name or tags.
@@ -88,6 +93,7 @@ impl Fleets {
                 self.spread_copy(id, node);
             }
         }
+
         for ((to, id), notices) in outgoing {
             self.send_confirmations(to, id, &notices);
         }
@@ -109,8 +115,10 @@ impl Fleets {
         if previous.pending.is_some() {
             self.write(id, Row::Confirmation(node), None);
         }
+
         let directory = &self.fleets[&id].directory;
         let Some(current) = directory.member(node).map(|member| &member.membership) else { return };
+
         // A removed member may come with a new key. It needs its confirmation after a readmission.
         let is_refused =
             basis::is_refused_join(current, &directory.ledger.check(now.wall, current));
@@ -124,6 +132,7 @@ impl Fleets {
                 || (is_earlier && !previous.left))
                 && (is_refused || directory.awaits(now.wall, notice).is_some())
         };
+
         let best = previous
             .confirmations()
             .filter(is_awaited)
@@ -316,10 +325,12 @@ impl Directory {
             if is_gone || self.usable_pending(now, member).is_some_and(|n| !member.ignores(n)) {
                 continue;
             }
+
             // The members of an invite-only key are meant to end.
             if self.ledger.invite_limits(&membership.notice().signer()).is_some() {
                 continue;
             }
+
             let latest = self.ledger.latest_invitation(membership);
             let lasting = latest.and_then(Notice::invitation).unwrap_or(used).is_lasting();
             // Most ephemeral members stop before their confirmation is due.
@@ -329,6 +340,7 @@ impl Directory {
             {
                 continue;
             }
+
             let at = match latest {
                 Some(notice) if !member.ignores(notice) => self.ledger.expiry(membership),
                 _ => used.expires,

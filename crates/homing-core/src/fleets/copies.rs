@@ -41,6 +41,7 @@ impl Fleets {
         if !self.exchanges_copies(id, to) {
             return;
         }
+
         let directory = &self.fleets[&id].directory;
         let editions: Vec<_> = if !self.public || self.peers[&to].administers.contains(&id) {
             let all = directory.after(after).filter(|member| {
@@ -66,6 +67,7 @@ impl Fleets {
         } else {
             directory.share_of(now, to).take(SHARE_MEMBERS).map(Member::edition).collect()
         };
+
         if !editions.is_empty() {
             self.send(to, id, Exchange::Offer(editions));
         }
@@ -76,11 +78,15 @@ impl Fleets {
         if !self.public {
             return;
         }
+
         let directory = &self.fleets[&id].directory;
-        let Some(edition) = directory.member(node).filter(|it| it.stays()).map(Member::edition)
+        let Some(edition) =
+            directory.member(node).filter(|member| member.stays()).map(Member::edition)
         else {
             return;
         };
+
+        // The members that follow it on the ring are those in whose share it is.
         let ring = self
             .peers
             .range((Bound::Excluded(node), Bound::Unbounded))
@@ -93,6 +99,7 @@ impl Fleets {
                 && !self.peers[peer].administers.contains(&id)
                 && directory.member(*peer).is_some_and(|it| !it.membership.is_ephemeral())
         });
+
         // In a small fleet, any one member can then refill a carrier.
         let count = if self.peers.len() <= SHARE_MEMBERS { SHARE_MEMBERS } else { COPY_HOLDERS };
         let holders = members.take(count).chain(self.administrators(id).filter(is_ready));

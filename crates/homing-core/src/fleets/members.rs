@@ -70,6 +70,7 @@ impl Fleets {
                 self.note_replica(id, node);
             }
         }
+
         let is_wanted = |(id, fleet): (FleetId, &super::Fleet)| {
             let contested =
                 record.name.iter().any(|name| fleet.directory.claimants(name).next().is_some());
@@ -81,8 +82,11 @@ impl Fleets {
         if !(self.public || node == self.me || self.involved().any(is_wanted)) {
             return;
         }
+
+        // A record speaks only for its own identity's memberships.
         for bytes in Membership::encoded_in(record) {
-            let Some(membership) = self.parse(node, &bytes).ok().filter(|m| m.node_id() == node)
+            let Some(membership) =
+                self.parse(node, &bytes).ok().filter(|membership| membership.node_id() == node)
             else {
                 continue;
             };
@@ -150,6 +154,7 @@ impl Fleets {
             self.recover(now, membership);
             return Ok(());
         }
+
         let directory = &self.fleets.get(&id).ok_or(FleetError::OtherFleet)?.directory;
         let validity = directory.ledger.check(now.wall, membership);
         if let Err(
@@ -160,6 +165,7 @@ impl Fleets {
         {
             return validity;
         }
+
         let is_better = match directory.member(node).map(|known| &known.membership) {
             Some(known) => {
                 let rank = |it: &Membership, is_valid: bool| {
@@ -183,6 +189,7 @@ impl Fleets {
                         && (interest == Interest::Needed || contested))
             }
         };
+
         let has_name = directory.member(node).map(|it| it.membership.name == membership.name);
         if is_better {
             self.keep(now, membership.clone());

@@ -390,6 +390,7 @@ impl Fleets {
         if !self.fleets.contains_key(&id) || !self.follows(from, id) {
             return;
         }
+
         match exchange {
             Exchange::Have { ids, reply } => self.on_have(now, from, id, ids, reply),
             Exchange::Notices { notices, digest } => {
@@ -448,8 +449,10 @@ impl Fleets {
             self.finish_settling(now, id);
             self.review_tags(now, id);
         }
+
         self.give_up_on_stranded(now);
         self.finish_queries(now);
+
         if self.next_round <= now.mono {
             self.next_round = now.mono.after(ROUND);
             self.confirm_all(now);
@@ -463,6 +466,8 @@ impl Fleets {
                 self.choose_stand_ins(now, id);
             }
         }
+
+        // These come last, so that they include what the steps above have queued.
         self.send_reports(now);
         self.review_stand_ins(now);
         self.send_changes(now);

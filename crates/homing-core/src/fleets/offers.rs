@@ -100,6 +100,7 @@ impl Fleets {
     pub fn callers(&self, id: FleetId, service: &Service) -> Option<Callers> {
         let fleet = self.fleets.get(&id)?;
         let (own, (_, policy)) = (self.latest(fleet)?, fleet.directory.ledger.policy()?);
+
         let may_use = |callers: &Selector| {
             // This stands for a member that nothing else in the policy selects.
             let name: Option<Name> =
@@ -119,6 +120,8 @@ impl Fleets {
             !self.withholds(id, service)
                 && policy.decide_exposed(caller, own.party(), service, ports).allowed
         };
+
+        // The answer is what holds for any member, and the selectors for which the opposite holds.
         let is_open = may_use(&Selector::Any);
         let rules = policy.rules.iter().filter(|rule| policy.selects(&rule.to, own.party()));
         let mut others = Vec::new();
@@ -127,6 +130,7 @@ impl Fleets {
                 others.push(callers.clone());
             }
         }
+
         Some(if is_open {
             Callers { to: vec![Selector::Any], except: others }
         } else {

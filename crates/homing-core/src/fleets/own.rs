@@ -97,6 +97,7 @@ impl Fleets {
         let ledger = self.preview(now, token.ledger().notices().cloned().collect())?;
         let id = ledger.id();
         let invalid = |error| failure(ledger.name(), FleetCause::Own(error));
+
         let own = self.fleets.get(&id).and_then(|fleet| fleet.directory.member(self.me));
         let held = own.map(|member| &member.membership);
         let confirmation = own.and_then(|member| member.pending.as_ref());
@@ -127,6 +128,7 @@ impl Fleets {
             // The checks below say why the token cannot be used.
             _ => offered,
         };
+
         let invitation = invitation_of(notice);
         let mut terms = Terms::new(now.wall, self.key.public(), invitation);
         terms.name = assigned_name(invitation).or(name);
@@ -135,6 +137,7 @@ impl Fleets {
         }
         terms.ephemeral = terms.ephemeral.filter(|forced| *forced).or(ephemeral.then_some(true));
         terms.offers = self.offers_under(id, invitation, held);
+
         let standing = held.filter(|held| !is_provisional(held));
         // A replaced member must not take its name back just by restarting.
         let same_claim = standing.filter(|it| it.name == terms.name && it.has_tags(&terms.tags));
@@ -146,6 +149,7 @@ impl Fleets {
                 && held.default_name == terms.default_name
                 && (held.is_confirmed() || held.can_unseal(&self.key))
         });
+
         // The fleet may have extended the invitation, or may still know this identity.
         let is_late = invitation.expires <= now.wall
             && standing.is_none_or(|held| held.notice().issued() < notice.issued());
@@ -154,6 +158,7 @@ impl Fleets {
         } else {
             held.map_or(now.wall, |held| start_after(now.wall, held))
         };
+
         let sign = |terms| {
             let membership = Membership::issue(start, &self.key, notice, token.secret(), terms)?;
             match ledger.check(now.wall, &membership) {
@@ -163,6 +168,7 @@ impl Fleets {
             }
             ledger.check_name(now.wall, &membership).map(|()| membership)
         };
+
         // The machine's name is only a suggestion, which the invitation may not allow.
         let mut suggested = terms.clone();
         suggested.name = self.default_name.clone();
@@ -171,6 +177,7 @@ impl Fleets {
         let is_nameless = terms.name.is_none() && standing.is_none();
         let named = is_nameless.then(|| sign(suggested).ok()).flatten();
         let membership = named.map_or_else(|| sign(terms), Ok).map_err(invalid)?;
+
         Ok(Joining::Member { membership: Box::new(membership), is_new: !unchanged })
     }
 
@@ -260,11 +267,13 @@ impl Fleets {
         if self.left.contains(&id) || self.check_room(id, name).is_err() {
             return;
         }
+
         let is_own_key = membership.generation() == self.key.generation();
         let is_earlier_key = membership.generation() < self.key.generation();
         if self.fleets.get(&id).is_some_and(|fleet| fleet.may_have_lost_store) {
             self.recover_offer(now, membership);
         }
+
         let fleet = self.fleets.get(&id);
         let knows_its_past = fleet.is_some_and(|fleet| !fleet.may_have_lost_store);
         let is_needed_by = |held: &Membership| {
@@ -319,6 +328,7 @@ impl Fleets {
         let Some(returned) = self.fleet_mut(id).returned.take() else { return };
         let fleet = &self.fleets[&id];
         let Some(held) = self.latest(fleet) else { return };
+
         let sources = Sources { returned: Some(&returned), ..self.sources_in(fleet) };
         let best = basis::choose(now.wall, &fleet.directory.ledger, self.me, sources);
         let is_its = |it: &Membership, notice| it.invitation().key == invitation_of(notice).key;
@@ -334,6 +344,7 @@ impl Fleets {
         };
         // Callers may have the returned one, and prefer whichever began later.
         let is_behind = returned.from > held.from;
+
         let notice = best
             .filter(|best| *best != held.notice() || is_unnamed || is_behind || is_continued(held));
         if let Some(notice) = notice {
@@ -349,12 +360,15 @@ impl Fleets {
                 terms.since = returned.since;
                 terms.default_name = terms.default_name.and(returned.default_name);
             }
+
+            // The new membership has to begin after both, or a caller could keep an earlier one.
             let start = start_after(now.wall, held).max(start_after(now.wall, &returned));
             match signer.reissue(start, &self.key, notice, terms) {
                 Ok(membership) => self.adopt(now, membership),
                 Err(error) => tracing::debug!(%error, "cannot take the membership back"),
             }
         }
+
         if returned.is_confirmed() {
             self.confirm(now, vec![returned.notice().clone()]);
         }

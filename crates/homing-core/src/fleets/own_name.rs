@@ -88,6 +88,7 @@ impl Fleets {
         if let Some(rule) = evaded_rule(ledger, own.party(), name) {
             return Some(Err(NameObstacle::Rule(rule)));
         }
+
         let mut terms = Terms::clone(own);
         (terms.name, terms.default_name) = (Some(name.clone()), None);
         if let Some(holder) = fleet.directory.holder(now.wall, name).map(|it| &it.membership) {
@@ -104,6 +105,7 @@ impl Fleets {
         {
             return Some(Err(NameObstacle::Held(name.clone(), title.holder)));
         }
+
         Some(self.sign_name(now, ledger, own, terms).map_err(NameObstacle::Refused))
     }
 

@@ -180,12 +180,15 @@ impl Fleets {
     fn send_report(&mut self, now: Now, carrier: NodeId, id: FleetId) {
         let Some(fleet) = self.fleets.get_mut(&id) else { return };
         let Some(peering) = fleet.peerings.get_mut(&carrier) else { return };
+
         let starts_over = peering.backlog.is_empty() && std::mem::take(&mut peering.owes_all);
         if starts_over {
             let all = fleet.directory.iter().map(|member| member.membership.node_id());
             peering.backlog = all.collect();
+            // The backlog is taken from its end, so the members that are linked here go first.
             peering.backlog.sort_by_cached_key(|node| self.peers.contains_key(node));
         }
+
         let next = || peering.changed.pop_first().or_else(|| peering.backlog.pop());
         let page: BTreeSet<NodeId> = std::iter::from_fn(next).take(PAGE_MEMBERS_MAX).collect();
         if peering.backlog.is_empty() {
@@ -193,6 +196,7 @@ impl Fleets {
         }
         (peering.sent, peering.sent_at, peering.owes_any) = (peering.sent + 1, now.mono, false);
         let number = peering.sent;
+
         let directory = &self.fleets[&id].directory;
         let listings = page.into_iter().filter_map(|node| {
             let member = directory.member(node)?;
@@ -206,6 +210,7 @@ impl Fleets {
             listing.departure.clone_from(&member.departure);
             Some(listing)
         });
+
         let report = Exchange::Report(number, listings.collect());
         self.send(carrier, id, report);
         if starts_over {
@@ -283,24 +288,31 @@ impl Fleets {
         let Some(membership) = self.verify(now, from, id, listing, Interest::Incidental) else {
             return;
         };
+
+        // The member is asked for again when the ledger changes, which may authorise its signer.
         let Fleet { directory, peerings, .. } = self.fleet_mut(id);
         let Some(peering) = peerings.get_mut(&from) else { return };
         peering.is_incomplete |= matches!(
             directory.ledger.check(now.wall, &membership),
             Err(FleetError::Unauthorized { .. })
         );
-        let is_current = directory.member(listing.member).map(|m| m.membership == membership);
+
+        let is_current =
+            directory.member(listing.member).map(|member| member.membership == membership);
         self.accept_presence(now, from, id, listing);
         if is_current != Some(true) {
             return;
         }
+
+        // Any node can claim to be a carrier, so what is not signed is taken only from a seed.
         let is_seed = self.is_seed(id, from);
-        if let Some(seniority) = listing.seniority.filter(|_| is_seed) {
+        if is_seed && let Some(seniority) = listing.seniority {
             self.accept_seniority(now, id, listing.member, seniority);
         }
-        if let Some(addresses) = listing.addresses.clone().filter(|_| is_seed) {
+        if is_seed && let Some(addresses) = listing.addresses.clone() {
             self.set_addresses(now, id, listing.member, addresses);
         }
+
         let proof = listing.departure.as_ref();
         let proof = proof.filter(|proof| super::departures::proves(&membership, proof));
         if listing.left && (is_seed || proof.is_some()) {
@@ -310,14 +322,16 @@ impl Fleets {
 
     fn accept_presence(&mut self, now: Now, from: NodeId, id: FleetId, listing: &Listing) {
         let (node, reported) = (listing.member, &listing.presence);
-        let was_linked =
-            self.peering_mut(id, from).is_some_and(|p| p.linked.remove(&node).is_some());
+        let was_linked = self
+            .peering_mut(id, from)
+            .is_some_and(|peering| peering.linked.remove(&node).is_some());
         let is_believed = self.is_seed(id, from) || !self.is_online(id, node);
         let Fleet { directory, peerings, .. } = self.fleet_mut(id);
         let Some((member, peering)) = directory.member_mut(node).zip(peerings.get_mut(&from))
         else {
             return;
         };
+
         let presence = &mut member.presence;
         if reported.online && peering.linked.len() < LINKS_PUBLIC_MAX {
             peering.linked.insert(node, Status::of(reported).availability);
@@ -326,6 +340,8 @@ impl Fleets {
             presence.last_seen = Some(now.wall);
             member.reported = Some(Status::default());
         }
+
+        // Times from the future are capped, because no later report could lower them.
         if is_believed {
             presence.last_seen = presence.last_seen.max(reported.last_seen.min(Some(now.wall)));
             presence.moved = presence.moved.max(reported.moved.min(Some(now.wall)));
@@ -333,6 +349,7 @@ impl Fleets {
                 presence.software = reported.software.as_deref().map(printable);
             }
         }
+
         self.update_status(now, id, node);
     }
 

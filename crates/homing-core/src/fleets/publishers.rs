@@ -57,6 +57,7 @@ impl Fleets {
         for (id, fleet) in self.involved() {
             let (directory, ledger) = (&fleet.directory, &fleet.directory.ledger);
             let Some(member) = directory.valid(now.wall, peer) else { continue };
+
             let stated = signed.into_iter().flatten().filter(|it| it.fleet == id).cloned();
             let place = stated
                 .chain(place_in(directory, publisher, content))
@@ -64,6 +65,8 @@ impl Fleets {
             if place.is_none() && signed.is_some() {
                 continue;
             }
+
+            // A place from before the publisher's reassignment does not count.
             let place =
                 place.filter(|it| ledger.reassigned(publisher).is_none_or(|at| at <= it.issued));
             let owner = party_of(publisher, place.as_ref());
@@ -72,12 +75,14 @@ impl Fleets {
                 None => decide_for_any(ledger, reader, owner, content),
             };
             let reader = directory.party(now.wall, &member.membership);
+
             verdicts.push(CopyVerdict {
                 fleet: ledger.name(),
                 reading: decide(reader).and(decide(directory.claim_of(member))),
                 may_keep: ledger.decide_exposed(owner, reader, content, &[]).allowed,
             });
         }
+
         verdicts
     }
 }

@@ -229,12 +229,15 @@ impl Fleets {
         if query.ends <= now.mono {
             query.unanswered.clear();
         }
+
+        // Whoever is taken off the open list here is asked again below.
         if let Some((_, wait)) = query.repeat.filter(|(at, _)| *at <= now.mono) {
             query.repeat = Some((now.mono.after(2 * wait), 2 * wait));
             query.open.retain(|(id, node)| {
                 !self.is_seed(*id, *node) && !self.is_stand_in(now, *id, *node)
             });
         }
+
         query
             .stand_in_at
             .retain(|id, at| query.unanswered.contains(id) && now.mono.since(*at) < STAND_IN_ROUND);
@@ -251,6 +254,7 @@ impl Fleets {
                 self.send(stand_in, id, query.question.clone());
             }
         }
+
         if awaits_seed || (now.mono < query.deadline && !query.open.is_empty()) {
             self.queries.insert(request, query);
         } else if let Some(page) = query.page {
@@ -411,6 +415,7 @@ impl Fleets {
             }
             return;
         };
+
         let was_asked = query.open.remove(&(id, from));
         if was_asked && self.is_seed(id, from) {
             query.unanswered.remove(&id);
@@ -423,6 +428,7 @@ impl Fleets {
                 self.accept_found(now, from, id, twin);
             }
         }
+
         match (was_asked, &mut query.page) {
             (false, _) => {}
             (true, Some(page)) => {
@@ -448,6 +454,7 @@ impl Fleets {
                 self.recheck_holder(now, from, id, &mut query, listings.first());
             }
         }
+
         self.advance(now, request, query);
         self.start_lookups(now);
     }
@@ -507,12 +514,15 @@ impl Fleets {
                 continue;
             };
             last = last.max(Some(listing.member));
+
+            // A member that is left out below still counts as progress through the list.
             if !is_listed(now, &self.fleets[&id].directory.ledger, &membership, &listing) {
                 continue;
             }
             if listing.left {
                 page.left.push(membership.clone());
             }
+
             let (record, Listing { holds_name, presence, pending, .. }) =
                 (record_in(now, &listing), listing);
             let confirmation =
@@ -524,6 +534,9 @@ impl Fleets {
                 RosterEntry { membership, confirmation, pending, holds_name, record, presence };
             page.add(entry, self.is_seed(id, from));
         }
+
+        // The next page starts where the shortest full answer has ended, so that no source's
+        // members are skipped.
         page.next = page.next.into_iter().chain(last.filter(|_| is_full)).min();
     }
 }

@@ -93,16 +93,20 @@ impl Fleets {
         if !self.stands_in(id) || !(is_from_relay || self.is_stand_in(now, id, from)) {
             return;
         }
+
         let me = self.me;
         for listing in listings.iter().filter(|listing| listing.member != me) {
             let node = listing.member;
             let Some(membership) = self.verify(now, from, id, listing, Interest::Needed) else {
                 continue;
             };
+
+            // Another stand-in is believed only about addresses.
             if !is_from_relay {
                 self.accept_addresses(now, id, listing);
                 continue;
             }
+
             let known = self.fleets[&id].directory.member(node);
             // The roster has no rank for this agent itself, so a rival's could not be compared with it.
             let own = self.fleets[&id].directory.member(me).map(|it| &it.membership.name);
@@ -112,6 +116,7 @@ impl Fleets {
             {
                 self.accept_seniority(now, id, node, seniority);
             }
+
             self.accept_status(now, from, id, listing);
             if let Some(addresses) = listing.addresses.clone() {
                 self.set_addresses(now, id, node, addresses);

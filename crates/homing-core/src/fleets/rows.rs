@@ -198,6 +198,8 @@ impl Fleets {
 
     fn restore_rows(&mut self, now: Now, rows: &BTreeMap<Vec<u8>, Vec<u8>>) {
         let rows = || rows.iter().filter_map(|(key, value)| Some((Row::parse(key)?, value)));
+
+        // The ledgers come first, because many of the other rows need their fleet to exist.
         let mut notices: BTreeMap<FleetId, Vec<Notice>> = BTreeMap::new();
         for ((id, _), value) in rows().filter(|((_, row), _)| matches!(row, Row::Notice(_))) {
             notices.entry(id).or_default().extend(Notice::parse(value));
@@ -205,6 +207,7 @@ impl Fleets {
         for ledger in notices.into_values().flat_map(Ledger::restore) {
             self.fleets.insert(ledger.id(), Box::new(Fleet::new(ledger)));
         }
+
         let mut blank = Vec::new();
         for ((id, row), value) in rows() {
             match (row, self.fleets.get_mut(&id)) {
@@ -268,6 +271,8 @@ impl Fleets {
                 _ => {}
             }
         }
+
+        // A fleet without a ledger exists only once the row of a member has opened it.
         for id in blank {
             if let Some(fleet) = self.fleets.get_mut(&id) {
                 fleet.may_have_lost_store = true;

@@ -177,12 +177,14 @@ impl Fleets {
         if status == member.status {
             return;
         }
+
         let has_started_or_stopped = status.running != member.status.running;
         let may_move_name =
             status.rank() != member.status.rank() && directory.is_shared(&member.membership);
         if let Some(member) = self.fleet_mut(id).directory.member_mut(node) {
             member.status = status;
         }
+
         self.note_replica(id, node);
         self.queue_for_stand_ins(id, node);
         if self.peers.contains_key(&node) {

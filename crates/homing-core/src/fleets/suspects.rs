@@ -40,6 +40,7 @@ impl Fleets {
         if !self.suspects.budget.take(now.mono) {
             return false;
         }
+
         let believed = self.believed_running_in(node);
         let known = self.involved().filter(|(_, fleet)| fleet.directory.member(node).is_some());
         for id in known.map(|(id, _)| id).collect::<Vec<_>>() {
@@ -49,6 +50,7 @@ impl Fleets {
             } else if is_believed && self.judges_alone(now, id) {
                 self.doubt(node);
             }
+
             for seed in self.informed_seeds(id).collect::<Vec<_>>() {
                 // The relay's silence confirms only what it has said before.
                 let asks = is_awaited
@@ -62,6 +64,7 @@ impl Fleets {
                 }
             }
         }
+
         true
     }
 

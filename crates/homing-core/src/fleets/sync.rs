@@ -177,6 +177,7 @@ impl Fleets {
         else {
             return;
         };
+
         let (mut fleets, mut own, mut lost) = (Vec::new(), Vec::new(), Vec::new());
         for (id, fleet) in &self.fleets {
             let (ledger, followed) = (&fleet.directory.ledger, peer.follows.contains_key(id));
@@ -192,19 +193,24 @@ impl Fleets {
                     key_proof: key_proof.cloned().map(ByteVec::from),
                 });
             }
+
             own.extend(fleet.directory.member(self.me).map(|member| &member.membership));
-            if let Some(theirs) = theirs.filter(|_| kind == HelloKind::Reply) {
+            if kind == HelloKind::Reply
+                && let Some(theirs) = theirs
+            {
                 if !followed || self.public {
                     lost.extend([&theirs.membership]);
                 }
                 lost.extend(&theirs.displaced);
             }
         }
+
         // A node without fleets only writes to peers that may have a membership to return.
         if fleets.is_empty() && (kind == HelloKind::Refresh || !peer.hello_received) {
             return;
         }
         peer.hello_sent = true;
+
         let shown =
             own.into_iter().chain(lost).take(2 * FLEETS_MAX).filter(|_| kind != HelloKind::Refresh);
         let memberships = shown.map(|membership| membership.bytes().to_vec().into()).collect();
@@ -220,6 +226,7 @@ impl Fleets {
             peer.deposited.clear();
         }
         let is_first = !std::mem::replace(&mut peer.hello_answered, true);
+
         peer.follows = hello.fleets.iter().map(|summary| (summary.fleet, summary.digest)).collect();
         let administered = hello.fleets.iter().filter(|summary| summary.administers == Some(true));
         peer.administers = administered.map(|summary| summary.fleet).collect();
@@ -229,11 +236,13 @@ impl Fleets {
         peer.deposits.retain(|id, _| peer.follows.contains_key(id));
         peer.incomplete.retain(|id| peer.follows.contains_key(id));
         peer.censuses.retain(|id, _| peer.follows.contains_key(id));
+
         let allowance = if peer.info.seed { CARRIED_MAX } else { FLEETS_MAX };
         for summary in hello.fleets.iter().take(allowance) {
             self.carry(summary.fleet, &summary.name);
         }
         self.accept_keys(from, &hello.fleets);
+
         if has_changed_link {
             // It may have sent answers on the old link after this side had left it.
             self.unwatch(from);
@@ -241,9 +250,11 @@ impl Fleets {
         }
         self.update_hub(from);
         self.update_peerings(now, from);
+
         for bytes in &hello.memberships {
             self.on_presented(now, from, bytes);
         }
+
         // Our first hello may be outdated by now, and it did not return lost memberships.
         if hello.reply || is_first {
             self.send_hello(from, HelloKind::Reply);
@@ -252,6 +263,7 @@ impl Fleets {
             self.update_statuses(now, from);
             self.report(from);
         }
+
         for Summary { fleet: id, digest, .. } in hello.fleets {
             if !hello.reply && self.ledger(id).is_some_and(|ledger| ledger.digest() != digest) {
                 self.send_have(from, id, true);
@@ -266,7 +278,11 @@ impl Fleets {
             }
             self.offer_confirmations(now, from, id, is_first || hello.reply);
             self.on_ledger_compared(now, from, id);
-            if let Some(application) = self.fleets.get_mut(&id).and_then(|f| f.application.as_mut())
+
+            // An application that waits to be repeated is due at once, since this peer may decide
+            // it.
+            if let Some(application) =
+                self.fleets.get_mut(&id).and_then(|fleet| fleet.application.as_mut())
             {
                 application.retry = application.retry.and(Some(now.mono));
             }
@@ -472,6 +488,7 @@ impl Fleets {
         if added.is_empty() {
             return false;
         }
+
         let dropped: Vec<_> =
             before.notices().map(Notice::id).filter(|id| !directory.ledger.contains(*id)).collect();
         let mut changes: Vec<_> = added.iter().flat_map(changes_in).collect();
@@ -493,6 +510,7 @@ impl Fleets {
             changes.push(undone);
         }
         let has_removals = changes.iter().any(|change| removed_member(change).is_some());
+
         // A ledger that is stored without the state of the list would pass for one of version 0.3.
         self.review_list(now, id);
         dropped.into_iter().for_each(|notice| self.write(id, Row::Notice(notice), None));
@@ -500,17 +518,21 @@ impl Fleets {
             .iter()
             .for_each(|notice| self.write(id, Row::Notice(notice.id()), Some(notice.bytes())));
         changes.into_iter().for_each(|change| self.notify(id, change));
+
         let others: Vec<_> =
             self.followers(id).map(|(node, _)| node).filter(|node| Some(*node) != from).collect();
         self.send_notices(&others, id, &added);
+
+        // The new notices may authorise the signers of memberships that have had to wait.
         let waiting: Vec<Membership> = self
             .peers
             .values_mut()
-            .flat_map(|peer| peer.unverified.extract_if(.., |m| m.fleet() == id))
+            .flat_map(|peer| peer.unverified.extract_if(.., |membership| membership.fleet() == id))
             .collect();
         for membership in waiting {
             self.on_presented(now, membership.node_id(), membership.bytes());
         }
+
         if self.fleets[&id].involves(self.me) {
             self.renew(now, id);
             self.review_standing(id, &before);
@@ -522,12 +544,14 @@ impl Fleets {
         if added.iter().any(opens_window) {
             self.sign_confirmations(now, id, None);
         }
+
         self.hear_announcement(now, id, Vec::new());
         self.complete_reports(id);
         self.fleet_mut(id).complete_tags(now);
         if has_removals {
             self.ask_about_names(id, &self.seeds_of(id).collect::<Vec<_>>());
         }
+
         true
     }
 }

@@ -127,10 +127,12 @@ impl Fleets {
             return;
         }
         self.tag_watchers.next_batch = now.mono.after(CHANGES_INTERVAL);
+
         for ((to, id, feed), mut changed) in self.tag_watchers.take_batch() {
             let Some(fleet) = self.fleets.get(&id).filter(|_| self.follows(to, id)) else {
                 continue;
             };
+
             let directory = &fleet.directory;
             let members = std::iter::from_fn(|| changed.pop_first());
             let members = members.filter_map(|node| directory.member(node));
@@ -151,7 +153,9 @@ impl Fleets {
                     Exchange::Roster(page.collect())
                 }
             };
+
             self.send(to, id, exchange);
+            // What has not fitted on the page waits for the next batch.
             if !changed.is_empty() {
                 self.tag_watchers.queued.insert((to, id, feed), changed);
             }

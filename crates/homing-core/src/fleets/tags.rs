@@ -314,12 +314,16 @@ impl Fleets {
 
     fn review_tag(&mut self, now: Now, id: FleetId, tag: &Name) {
         let TagWatch { source, due, .. } = self.fleets[&id].tags[tag];
+
+        // A carrier is preferred because it announces changes, and then the seed that was asked
+        // last.
         let seeds = self.seeds_of(id);
         let best =
             seeds.max_by_key(|seed| (self.is_carrying_seed(id, *seed), Some(*seed) == source));
         let Some(seed) = best.filter(|seed| Some(*seed) != source || due <= now.mono) else {
             return;
         };
+
         let fleet = &self.fleets[&id];
         let watch = &fleet.tags[tag];
         let is_new_link = source.is_none() && watch.is_answered;
@@ -331,6 +335,7 @@ impl Fleets {
         {
             return;
         }
+
         let can_resume = is_new_link && !watch.is_incomplete && self.is_carrying_seed(id, seed);
         self.end_watch_at(source.filter(|source| *source != seed), id, tag);
         let Some(watch) = self.fleet_mut(id).tags.get_mut(tag) else { return };
@@ -341,6 +346,7 @@ impl Fleets {
             watch.due = now.mono.after(TAG_RENEWAL);
             return self.send_resume(seed, id, tag);
         }
+
         // Of a list that is late, only the missing page is asked for again.
         let late = watch.paging.take().filter(|_| source == Some(seed));
         watch.is_incomplete &= late.is_some();
@@ -385,6 +391,8 @@ impl Fleets {
     ) {
         let watch = self.fleet_mut(id).tags.get_mut(tag);
         let Some(mut paging) = watch.and_then(|watch| watch.paging.take()) else { return };
+
+        // A seed that is not a relay sends the whole roster, so the tag is checked here.
         let is_informed = self.is_carrying_seed(id, from);
         for listing in listings {
             let has_tag = |membership: Membership| membership.tags.contains(tag);
@@ -393,11 +401,13 @@ impl Fleets {
                 self.accept_replica(now, from, id, listing);
             }
         }
+
         let next = listings.get(PAGE_MEMBERS_MAX - 1).map(|last| last.member);
         let has_room = paging.pages < TAG_PAGES_MAX && paging.seen.len() < REPLICAS_MAX;
-        if let Some(after) = next.filter(|_| has_room) {
+        if has_room && let Some(after) = next {
             return self.request_page(now, id, tag, paging, after);
         }
+
         if self.tag_watch(id, tag).is_some_and(|watch| !watch.is_listed) {
             // Calls wait for the end of the list, even if its last page is empty.
             self.replica_log.note_all();
@@ -407,6 +417,8 @@ impl Fleets {
         watch.is_listed |= is_in_sync || !watch.is_incomplete;
         watch.is_answered = true;
         watch.due = now.mono.after(if is_informed { TAG_RENEWAL } else { ROUND });
+
+        // A member's absence means something only in a relay's complete list.
         let unlisted: Vec<_> = watch.members.difference(&paging.seen).copied().collect();
         if next.is_none() && self.is_carrying_seed(id, from) && !self.public {
             for node in unlisted {

@@ -383,6 +383,7 @@ impl FleetMessage {
             }
             Self::About(..) => true,
         };
+
         if within { Ok(message) } else { Err(CborError::OutOfBounds) }
     }
 

@@ -158,6 +158,7 @@ impl Messages {
             outputs: VecDeque::new(),
             stats: MessagesView::default(),
         };
+
         for message in stored.outgoing {
             messages.outbox.reserve(message.number);
             match message.placement {
@@ -168,6 +169,7 @@ impl Messages {
                 }
             }
         }
+
         messages.inbox.restore(stored.incoming);
         messages.receipts.restore(stored.seen);
         messages

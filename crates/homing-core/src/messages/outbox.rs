@@ -333,8 +333,11 @@ impl Outbox {
             .queue
             .values()
             .map(|held| &held.message)
-            .map(|m| (m.parcel.id, (m.number, m.parcel.kind == MessageKind::File)))
+            .map(|message| {
+                (message.parcel.id, (message.number, message.parcel.kind == MessageKind::File))
+            })
             .collect();
+
         let mut settled = Vec::new();
         let mut answers = false;
         let mut refused = None;
@@ -344,6 +347,8 @@ impl Outbox {
             answers |= pending.in_flight.contains(&number);
             match receipt.verdict {
                 Verdict::Full if receipt.draining == Some(true) => {
+                    // This transmission is known not to have been kept, so it does not tie the
+                    // message to this member.
                     (refused, draining) = (Some(Verdict::Full), true);
                     if let Some(held) = pending.queue.get_mut(&number) {
                         let open = held.transmissions.saturating_sub(1);
@@ -361,10 +366,13 @@ impl Outbox {
                 _ => settled.push((number, *receipt)),
             }
         }
+
+        // A receipt for something that is not in flight says nothing about the current batch.
         if answers {
             pending.on_answer(now, refused);
             pending.draining = draining;
         }
+
         let left = settled.into_iter();
         left.filter_map(|(number, receipt)| Some((self.remove(peer, number)?, receipt))).collect()
     }

@@ -61,9 +61,11 @@ impl Messages {
         id: MessageId,
         outcome: Result<String, Verdict>,
     ) -> bool {
-        let Some(message) = self.inbox.find_mut(from, id).filter(|m| !m.is_complete()) else {
+        let Some(message) = self.inbox.find_mut(from, id).filter(|message| !message.is_complete())
+        else {
             return false;
         };
+
         let verdict = match outcome {
             Ok(path) => {
                 message.file = Some(path);
@@ -83,6 +85,7 @@ impl Messages {
                 verdict
             }
         };
+
         let receipt = self.receipt(from, id, verdict);
         self.transmit(from, Mail::Receipts(vec![receipt]));
         true
@@ -128,6 +131,9 @@ impl Messages {
         if let Err(refused) = rights.of(parcel.kind) {
             return refused;
         }
+
+        // A sender repeats a message until it has a receipt, so a duplicate gets the same verdict
+        // again, even if the inbox is full.
         let pending = self.inbox.find(from, id).map(|message| {
             let is_fetched = message.parcel.kind == MessageKind::File && message.is_complete();
             if is_fetched { Verdict::Fetched } else { Verdict::Accepted }
@@ -136,6 +142,8 @@ impl Messages {
             self.stats.duplicates += 1;
             return verdict;
         }
+
+        // An event of a topic that is not kept is not stored, and so needs no room in the inbox.
         if let Some(topic) = parcel.topic.as_ref().filter(|topic| !self.topics.keeps(topic)) {
             let heard = self.topics.listens(topic);
             self.remember(from, id, Verdict::Accepted, false);
@@ -149,10 +157,12 @@ impl Messages {
             }
             return Verdict::Accepted;
         }
+
         if self.is_paused() || !self.inbox.has_room(from, &parcel) {
             self.refused.insert(from);
             return Verdict::Full;
         }
+
         let message = self.inbox.stamp(now, from, parcel);
         self.persist(MessageWrite::Incoming(message.clone()));
         self.remember(from, id, Verdict::Accepted, true);

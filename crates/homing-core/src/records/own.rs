@@ -189,6 +189,8 @@ impl OwnRecord {
         if seen.instance == settings.instance {
             return OwnRecordOutcome::Known;
         }
+
+        // Between different keys, the generation decides and the sequence does not count.
         if seen.generation() < self.generation {
             return OwnRecordOutcome::Old;
         }
@@ -196,6 +198,8 @@ impl OwnRecord {
             let is_new = self.superseded.as_ref().is_none_or(|r| r.precedence(seen).is_lt());
             return if is_new { self.yield_to(now, seen) } else { OwnRecordOutcome::Old };
         }
+
+        // Before this run has published anything, its first record can simply go above the other.
         let Some(own) = &self.record else {
             self.previous = self.previous.max(seen.sequence);
             return OwnRecordOutcome::Known;
@@ -203,6 +207,9 @@ impl OwnRecord {
         if self.superseded.as_ref().unwrap_or(own).precedence(seen).is_ge() {
             return OwnRecordOutcome::Old;
         }
+
+        // At the start of a run, a higher sequence may be left over from a clock that was set back
+        // or a store that was lost. The limit keeps two live runs from outbidding each other.
         let age = now.mono.since(self.started);
         let is_later_run = self.is_of_later_run(now, seen, settings);
         let early = age < ADOPT_WINDOW && !is_later_run;
@@ -212,6 +219,7 @@ impl OwnRecord {
             self.outbid = true;
             return OwnRecordOutcome::Outbid;
         }
+
         self.yield_to(now, seen)
     }
 
@@ -328,6 +336,7 @@ impl OwnRecord {
     ) -> Result<PendingRecord, RecordError> {
         let mut content = self.content(key, settings, facts);
         content.trust_floor = floors.highest();
+
         let mut record = content.clone();
         record.sequence = match self.resumed_step {
             Some(step) => Seq(self.previous.0.saturating_add(step)),
@@ -337,6 +346,7 @@ impl OwnRecord {
         let most =
             if self.is_ephemeral() { EPHEMERAL_RECORD_LIFETIME } else { RECORD_LIFETIME_MAX };
         record.expires = now.wall.after(settings.record_lifetime.min(most));
+
         let lasting = self.services.len().saturating_sub(self.held);
         let pointer = self.has_pointer.then(|| PointerKey::of(key));
         let sign = |record: AgentRecord| {
@@ -349,10 +359,11 @@ impl OwnRecord {
                 &floors.encode(),
             )
         };
+
         loop {
             match sign(record.clone()) {
                 Err(RecordError::Encoding(CborError::TooLong { .. })) if shrink(&mut record) => {}
-                Err(e) => return Err(e),
+                Err(error) => return Err(error),
                 Ok(signed) => {
                     let short = self.short_content(record).map(sign).transpose()?;
                     let record = Membership::attach(signed, key, &self.memberships);

@@ -277,6 +277,7 @@ impl References {
         role: PeerRole,
         announcement: &Announce,
     ) -> Option<Slot> {
+        // An expired record is of interest only if this agent has signed it.
         let verified =
             Reference::verify_standing(&announcement.reference, now).ok().or_else(|| {
                 let expired = Reference::verify_expired(&announcement.reference, now).ok();
@@ -293,11 +294,13 @@ impl References {
                 return None;
             }
         };
+
         let slot = Slot::reference(&reference);
         if self.is_own(&slot) {
             self.follow_delegate(now, &reference.record);
             return None;
         }
+
         let owner = reference.owner().map(|(owner, name)| (owner, name.clone()));
         if let Some((owner, name)) = owner
             && owner == from
@@ -310,6 +313,7 @@ impl References {
             // At the limit, the reply reports that the reference was not stored.
             let _ = self.keep_slot(now, slot, Keep { key, asked: true });
         }
+
         let is_new = self.remember(now, slot, &reference, Some(from));
         if self.public {
             self.update_announcers(now, slot, from, reference.record.sequence);
@@ -319,11 +323,13 @@ impl References {
         if passes {
             known.schedule_forward(now, Some(from));
         }
+
         let (ends, keeps) = (known.ends(), known.known.kept.is_some());
         let stale = known.replication.stored < Some(ends);
         let held = Receipt { kind: slot.kind as u8, key: slot.key, ends, keeps };
         self.send(from, ReferenceMessage::Receipt(held));
         self.tick_gossip(now);
+
         if (is_new || stale) && self.public && !keeps {
             self.put(now, reference);
         }
@@ -396,11 +402,13 @@ impl References {
         if entry.known.reference.as_ref().is_some_and(|known| !newer(known)) {
             return false;
         }
+
         let before = entry.known.reference.as_ref().map(|r| r.record.sequence);
         entry.known.reference = Some(reference.clone());
         entry.announced.clear();
         entry.point = Some(reference.record.name().point());
         entry.known.since = now.wall;
+
         let kept = entry.known.kept.clone();
         if let Some(keep) = kept {
             let write = ReferenceWrite::Known(Box::new(entry.known.clone()));
@@ -416,6 +424,7 @@ impl References {
             self.rest_kept(reference);
             self.forget_known(self.known.surplus(RemoteGroup::Withdrawn, self.withdrawn_max));
         }
+
         true
     }
 

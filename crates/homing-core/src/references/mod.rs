@@ -193,6 +193,7 @@ impl References {
             due: None,
             clock_checked: now,
         };
+
         references.restore(stored, now);
         references.due = references.soonest();
         references

@@ -373,6 +373,7 @@ impl References {
             let over = stored.history.len().saturating_sub(HISTORY_MAX);
             stored.history.drain(..over);
         }
+
         self.persist(ReferenceWrite::Own(Box::new(stored.clone())));
         let event = match version {
             Some(version) => {
@@ -388,9 +389,11 @@ impl References {
             }
         };
         self.outputs.push_back(ReferencesOutput::Notify(event));
+
         self.index_own(name, &stored);
         let own = self.own.get_or_insert(name.clone(), || OwnEntry::new(stored.clone(), now.mono));
         if own.stored.generation != stored.generation {
+            // A new generation has another key, so what peers hold of the old one does not count.
             own.replication = Replication::default();
             own.held.clear();
         }
@@ -399,8 +402,10 @@ impl References {
         own.announced.clear();
         own.is_resting = false;
         own.announce_at = Some(now.mono);
+
         self.rest_own(now);
         self.forget_own_withdrawals(name);
+
         // References come back by the hundred, and are then announced in turn.
         if !has_returned {
             self.announce_own(now, name);

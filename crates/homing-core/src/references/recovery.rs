@@ -77,6 +77,7 @@ impl References {
         let Some(binding) = reference.binding.as_ref().filter(|_| owner == self.me) else {
             return false;
         };
+
         let rank = |it: &Reference| it.binding.as_ref().map(|b| (b.generation(), b.sequence));
         let is_wanted = match self.own.get(name) {
             Some(own) if own.is_recovered => {
@@ -90,8 +91,13 @@ impl References {
         {
             return false;
         }
-        let has_key = |it: &u32| name.derive_key(&self.key, *it).public() == binding.key;
+
+        // The record does not say from which generation its key was derived, so that is searched
+        // for.
+        let has_key =
+            |generation: &u32| name.derive_key(&self.key, *generation).public() == binding.key;
         let Some(generation) = (0..GENERATIONS_SEARCHED).find(has_key) else { return false };
+
         // The record does not say how long it was meant to last, only how long it still does.
         let left = reference.record.ends().since(now.wall);
         let lifetime = if reference.is_withdrawn() {
@@ -109,10 +115,12 @@ impl References {
             reference: reference.clone(),
             history: Vec::new(),
         };
+
         if let Some(own) = self.own.get(name).filter(|own| !own.is_recovered) {
             self.catch_up(now, name, own.stored.clone(), stored);
             return true;
         }
+
         let Some(mut stored) = self.take_over(now, name, stored) else { return false };
         self.inherit_version(now, &mut stored);
         self.commit_own(now, name, stored, None);

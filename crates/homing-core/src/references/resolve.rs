@@ -98,6 +98,7 @@ impl References {
             let full = Failure::Limit { what, max: RESOLUTIONS_MAX };
             return self.answer(request, Err(full));
         }
+
         let mut resolution = Resolution {
             key,
             started: now.mono,
@@ -114,12 +115,14 @@ impl References {
             let layer = if heard { Layer::Gossip } else { Layer::Local };
             resolution.learn(&known, layer, None);
         }
+
         if self.is_own(&target) {
             // Our own references are answered locally.
             resolution.replicas = Some((0, 0));
             self.resolutions.insert(request, resolution);
             return self.finish_resolutions(now);
         }
+
         for peer in self.peers_to_ask(&resolution.key) {
             let id = self.query_id();
             resolution.asked.push((id, peer));
@@ -224,6 +227,8 @@ impl References {
         else {
             return Err(Failure::NotFound { what, asked: resolution.asked_peers });
         };
+
+        // An answer must never go back behind a version that is already known here.
         let slot = resolution.key.slot();
         if !self.recover(now, &reference) && !self.is_own(&slot) {
             self.note_resolved(now, slot, &reference);
@@ -233,6 +238,7 @@ impl References {
             Some(newer) => (newer, Layer::Local, 0, Vec::new()),
             None => (reference, layer, agreed, resolution.peers.into_iter().collect()),
         };
+
         if reference.is_withdrawn() {
             return Err(Failure::ReferenceOver { what, ends: None });
         }
@@ -240,6 +246,7 @@ impl References {
         if !reference.stands(now.wall) {
             return Err(Failure::ReferenceOver { what, ends: Some(ends) });
         }
+
         Ok(Answer::ReferenceResolved(Box::new(ReferenceResolution {
             reference,
             layer,

@@ -70,14 +70,19 @@ impl References {
         let Some(old) = own.reference.binding.as_ref().filter(|_| is_earlier) else {
             return Some(own);
         };
+
         let unprotected = own.history.last().filter(|_| old.generation() == Generation::ROOT);
         let published = unprotected.map_or(old.issued, |version| version.at);
         let key = name.derive_key(&self.key, own.generation);
+
+        // If the reference key has stayed the same, its record is still valid, and only the binding
+        // is signed again.
         if old.key == key.public() {
             self.date_binding(&mut own.reference, published.min(now.wall));
             self.persist(ReferenceWrite::Own(Box::new(own.clone())));
             return Some(own);
         }
+
         let version = own.history.iter().find(|version| version.at == published);
         // A withdrawal that this home has only heard of has a later date, and may be the thief's.
         let has_withdrawn = own.history.iter().any(|it| it.withdrawn && it.at == published);
@@ -85,6 +90,7 @@ impl References {
         if version.is_none() && !own.reference.is_withdrawn() {
             return None;
         }
+
         let value = version.map_or(EMPTY_PATH, |version| &version.value).to_owned();
         let content = content(&value, now.wall.0, now.wall.after(own.lifetime), own.ttl);
         let Ok(record) = content.sign_marked(&key, Some(own.is_lasting())) else {

@@ -204,6 +204,7 @@ impl Trust {
         let ours = newest(pair.and_then(|p| p.ours.as_ref()));
         // Also exceed the peer's sequence, to distinguish a new request from an answered one.
         let theirs = newest(pair.and_then(|p| p.theirs.as_ref()));
+
         let Terms {
             kind,
             services,
@@ -219,12 +220,14 @@ impl Trust {
         } = terms;
         let require =
             require.map_or_else(|| pair.and_then(|p| p.required.clone()).transpose(), Ok)?;
+
         // A sequence above that of a request would answer it.
         let sequence = if is_upkeep && pair.is_some_and(|p| p.requested_by_peer(now).is_some()) {
             Seq(ours.0 + 1)
         } else {
             ours.max(theirs).max(above).next(now.wall)
         };
+
         let signed = Statement {
             kind,
             from: key.public(),

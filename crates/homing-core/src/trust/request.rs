@@ -45,6 +45,7 @@ pub(crate) fn pending(
         require: ours.and_then(requirement),
         required_by_peer: requirement(theirs),
     };
+
     match (state, ours) {
         // The limits and the end of the peer's own grant say nothing about what it asks for.
         (TrustState::Mutual, Some(ours)) => {
@@ -55,6 +56,7 @@ pub(crate) fn pending(
         (TrustState::Pending, _) => request.limits.clone_from(theirs.limits()),
         _ => return None,
     }
+
     if let Some(old) = ours.filter(|old| state == TrustState::Pending && !is_reset(old)) {
         request.length = old.length();
         // After a refusal, a request that names its services is a new one.
@@ -63,6 +65,7 @@ pub(crate) fn pending(
             request.limits.retain(|service, _| request.scope.covers(service));
         }
     }
+
     // Our earlier limits stay, unless the peer asks for less.
     for (service, earlier) in ours.into_iter().flat_map(SignedStatement::limits) {
         let is_less = request.limits.get(service).is_some_and(|asked| asked.is_within(earlier));
@@ -70,6 +73,7 @@ pub(crate) fn pending(
             request.limits.insert(service.clone(), earlier.clone());
         }
     }
+
     // `Debug` covers any term that is added later. Should its form change with a new version, an
     // earlier ID only stops matching.
     let terms = format!("{} {state:?} {:?} {request:?}", theirs.from, theirs.deference());

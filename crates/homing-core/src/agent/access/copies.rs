@@ -65,6 +65,7 @@ impl Access<'_> {
         if self.peer == publisher.id {
             return Passage::Allowed;
         }
+
         let terms = publisher.audience.as_ref().map(Audience::terms);
         let (right, mut required) = self.right_under(publisher.id, terms);
         let places = match terms {
@@ -74,14 +75,18 @@ impl Access<'_> {
         };
         let content = built_in(Service::CONTENT);
         let all = self.fleets.copy_verdicts(self.now, self.peer, (publisher.id, places), &content);
+
         match right {
             Right::Refused => return Passage::NotGranted,
-            _ if is_keeper && all.iter().any(|it| it.may_keep) => return self.given(required),
+            _ if is_keeper && all.iter().any(|verdict| verdict.may_keep) => {
+                return self.given(required);
+            }
             Right::Granted => {}
             Right::UntilJoin if all.is_empty() => {}
             _ if all.is_empty() => return Passage::NotGranted,
             _ => {
-                let rules: Vec<_> = all.into_iter().map(|it| (it.fleet, it.reading)).collect();
+                let rules: Vec<_> =
+                    all.into_iter().map(|verdict| (verdict.fleet, verdict.reading)).collect();
                 let best = self.best_rule(&rules);
                 let permit = permits::of_fleets(best, &rules);
                 if !permit.is_open() {
@@ -91,7 +96,8 @@ impl Access<'_> {
                 required.extend(best.1.requirement.clone());
             }
         }
-        required.extend(terms.into_iter().flat_map(|it| it.requirements.clone()));
+
+        required.extend(terms.into_iter().flat_map(|terms| terms.requirements.clone()));
         self.given(required)
     }
 

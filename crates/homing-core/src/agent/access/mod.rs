@@ -226,6 +226,7 @@ impl Access<'_> {
         if self.peer == self.me {
             return self.own(service);
         }
+
         let (peer, relation) = (self.peer, self.relation());
         let mut rules = Vec::new();
         let (basis, mut permit) = match (relation, self.deciding_scope(self.ours(), service)) {
@@ -236,12 +237,15 @@ impl Access<'_> {
             }
             (_, Some(scope)) => by_grant(scope, service),
         };
+
+        // The limits of the grant and of a port's names only narrow what is permitted already.
         let permitted = permit.for_stream().allows;
         if permitted {
             let ports = self.fleets.ports_behind(service);
             permit = self.within_grant(permit, self.ours(), service, ports);
             permit = self.within_names(permit, service);
         }
+
         let denial = (!permitted).then(|| match relation {
             Relation::Untrusted(TrustState::Expired) => {
                 Failure::Refused { peer, refusal: Refusal::TrustExpired }
@@ -249,6 +253,7 @@ impl Access<'_> {
             Relation::Untrusted(state) => Failure::NotTrusted { peer, state },
             _ => Failure::ScopeDenied { peer, service: service.clone(), scope: self.granted() },
         });
+
         let evidence = self.evidence_for(service, &rules);
         let decision = Decision::new(relation, (basis, permit), denial, evidence);
         Decision { replaces_policy: self.is_full(self.ours()), ..decision }
@@ -274,6 +279,7 @@ impl Access<'_> {
         if self.peer == self.me {
             return self.own(service);
         }
+
         let (peer, relation) = (self.peer, self.relation());
         let ((basis, mut permit), denial) = match self.deciding_scope(self.theirs(), service) {
             Some(scope) if relation.is_trusted() => {
@@ -285,6 +291,7 @@ impl Access<'_> {
                 (by_grant(scope, service), denial)
             }
             _ if self.is_member() => {
+                // One shared fleet that allows the call is enough.
                 let all = self.verdicts(self.me, peer, service);
                 let best = all.iter().max_by_key(|(_, rule)| rule.allowed);
                 let best = best.expect("they share a fleet");
@@ -307,6 +314,7 @@ impl Access<'_> {
                 (no_trust(), exclusion.or(Some(Failure::NotTrusted { peer, state })))
             }
         };
+
         let evidence = if is_exempt(service) { Evidence::none() } else { self.grant_evidence() };
         if denial.is_none() {
             permit = self.within_grant(permit, self.theirs(), service, &[]);

@@ -124,14 +124,19 @@ impl Context<'_, Authorization> {
             self.own().peers.remove(&peer);
             return None;
         }
+
         self.abandon_calls(peer, now.mono);
         let verdicts = Verdicts::of(self, now, peer);
         self.apply_verdicts(&verdicts);
+
+        // A waiting call cannot be put off. Otherwise the report is renewed halfway through its
+        // life, so that the next one can arrive before access ends.
         let started = current_report(self, peer).map(|report| report.challenge.started.mono);
         let expiry = started.zip(verdicts.lifetime);
         let attester = &self.authorization.peers[&peer];
         let call_deadline = attester.waiting.first().map(|(deadline, _)| *deadline);
-        let is_unchecked = verdicts.statuses.iter().any(|(_, s)| *s == EvidenceStatus::Unchecked);
+        let is_unchecked =
+            verdicts.statuses.iter().any(|(_, status)| *status == EvidenceStatus::Unchecked);
         let due = match expiry {
             _ if call_deadline.is_some() || is_unchecked => now.mono,
             Some((started, lifetime)) => {
@@ -142,6 +147,7 @@ impl Context<'_, Authorization> {
         if due <= now.mono {
             self.challenge(peer);
         }
+
         let expiry = expiry.map(|(started, lifetime)| started.after(lifetime));
         [Some(due), expiry, call_deadline].into_iter().flatten().filter(|at| *at > now.mono).min()
     }

@@ -148,6 +148,7 @@ impl Part for Context<'_, Authorization> {
     fn on_change(&mut self, change: &Change) {
         self.own().touched.note(change);
         self.review_restrictions(change);
+
         match change {
             Change::AccessChanged(None) => self.track_all_granted(),
             Change::AccessChanged(Some(peer))
@@ -196,6 +197,8 @@ impl<P> Context<'_, P> {
         service: Option<&Service>,
         evidence: &Evidence,
     ) -> Gate {
+        // Evidence is of no use until it is settled that the key still speaks for the peer, and
+        // that the peer still has its place in the fleet.
         if keys::needs_check(self, peer) {
             self.emit(Change::CheckKey(peer));
             return Gate::Wait;
@@ -203,6 +206,8 @@ impl<P> Context<'_, P> {
         if service.is_some() && fleets::has_unchecked_claim(self, peer) {
             return Gate::Wait;
         }
+
+        // A fleet's rule can cover any name, so a caller could make this list grow without end.
         if let Some(service) = service
             && self.authorization.is_untracked(peer, service, evidence)
         {
@@ -211,17 +216,21 @@ impl<P> Context<'_, P> {
                 return Gate::Closed(format!("more than {CALLED_MAX} services need evidence"));
             }
         }
+
         let Some(reason) = evidence.status.objection() else { return Gate::Open };
         if service.is_some() && losses::awaits_statement(self, peer) {
             return Gate::Wait;
         }
+
+        // The call waits only if a new report could change the answer.
         let Authorization { services, restrictions, .. } = &self.authorization;
         let are_requirements_lost =
-            service.is_some_and(|it| services.is_err() || restrictions.closes(peer, it));
+            service.is_some_and(|service| services.is_err() || restrictions.closes(peer, service));
         let may_improve = evidence.status == EvidenceStatus::Unchecked || may_improve(self, peer);
         if are_requirements_lost || !may_improve {
             return Gate::Closed(reason.to_owned());
         }
+
         self.emit(Change::Challenge(peer));
         Gate::Wait
     }

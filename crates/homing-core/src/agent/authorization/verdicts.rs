@@ -32,25 +32,32 @@ impl Verdicts {
             statuses.push((Some(service.clone()), evidence.status));
             required.extend(evidence.by_service);
         }
+
         let attester = state.authorization.peers.get(&peer);
-        let for_copies = attester.map_or_default(|it| it.for_copies.as_slice());
+        let for_copies = attester.map_or_default(|attester| attester.for_copies.as_slice());
         required.extend_from_slice(for_copies);
         required.sort();
         required.dedup();
+
         let overall = match statuses.iter().find(|(_, s)| *s != EvidenceStatus::Verified) {
             Some((Some(service), EvidenceStatus::Rejected(why))) => {
                 EvidenceStatus::Rejected(format!("for the service {service}, {why}"))
             }
             Some((_, status)) => status.clone(),
             None if !required.is_empty() => access.judge_all(for_copies),
-            None => report.map_or(EvidenceStatus::Unchecked, |r| r.judge(now, None, None)),
+            None => {
+                report.map_or(EvidenceStatus::Unchecked, |report| report.judge(now, None, None))
+            }
         };
+
+        // Only a requirement that is met gives access which could run out.
         let lifetime = report.and_then(|report| {
-            let met = required
-                .iter()
-                .filter(|r| report.judge(now, None, Some(r)) == EvidenceStatus::Verified);
+            let met = required.iter().filter(|requirement| {
+                report.judge(now, None, Some(requirement)) == EvidenceStatus::Verified
+            });
             met.map(|requirement| report.lifetime(Some(requirement))).min()
         });
+
         Self { peer, statuses, overall, required, lifetime }
     }
 

@@ -37,12 +37,16 @@ impl Context<'_, Connections> {
         let links = &self.connections.links;
         let crowded = links.len() >= self.links_max()
             || (up.dial.is_none() && links.unproven_inbound() >= LINKS_UNPROVEN_MAX);
+
+        // Even a link that is refused enters the table, because it is closed like any other.
         let link = Link::new(self.now.mono, up, !self.has_two_doors() || up.door == Door::Main);
         let welcome = introductions::hello_for(self, &link);
         self.own().links.insert(link);
+
         if up.dial.is_none() && self.instance.own.replaced == Some(up.remote) {
             self.own().taken_over = Some(up.remote);
         }
+
         match self.instance.own.superseded().cloned() {
             _ if self.instance.stopped => self.close(up.link, ByeReason::Stopping),
             _ if crowded => self.close(up.link, ByeReason::Overload),
@@ -106,12 +110,14 @@ impl Context<'_, Connections> {
             self.on_records(id, &[hello.record.clone().into()]);
             return self.emit(Change::HelloRepeated { link: id, peer, stopped_serving });
         }
+
         let Link { dial, remote, .. } = *link;
         let verified = hello::verify(now, hello, remote, |it| self.directory.known.valid(now, it));
         let record = match verified {
             Ok(record) => Box::new(record),
             Err(error) => return self.refuse_hello(id, hello, &error),
         };
+
         let (peer, instance) = (record.node_id(), record.instance);
         if peer == self.me && instance == self.settings.instance {
             debug!(link = id.0, "dialled ourselves");
@@ -120,10 +126,13 @@ impl Context<'_, Connections> {
             }
             return self.close(id, ByeReason::Idle);
         }
+
+        // A record verifies itself, so it counts even if the link is refused below.
         self.emit(Change::RecordFound { record: record.clone(), from: Some(id) });
         if peer == self.me {
             return self.emit(Change::OwnInstanceGreeted { link: id, record });
         }
+
         if let Some(known) = self.directory.known.record(peer) {
             let is_replaced = (known.instance != instance
                 || known.generation() > record.generation())
@@ -140,6 +149,7 @@ impl Context<'_, Connections> {
                 return self.close(id, ByeReason::Superseded);
             }
         }
+
         let is_for_inquiry = dial.is_some_and(|dial| self.dialer.is_for_inquiry(dial));
         if let Some(link) = self.link_mut(id) {
             link.brief |= link.dial.is_none() && hello.brief == Some(true);
@@ -156,6 +166,8 @@ impl Context<'_, Connections> {
             link.dial_back.ours = hello.seen.map(|seen| seen.0);
             link.software = hello.software.as_deref().map(hello::software);
         }
+
+        // A working key may have been replaced, which is checked before the link counts as proven.
         let public = hello.public == Some(true);
         let identity = PeerIdentity { peer, instance, public, at: now.mono, confirmed };
         self.emit(match record.generation() {
@@ -204,12 +216,15 @@ impl Context<'_, Connections> {
         if let Some(reason) = self.objection(link, peer) {
             return self.close(id, reason);
         }
+
         self.own().links.prove(id, identity);
         self.own().other_versions.forget(peer);
+
         // A peer that dials again may have lost the link that is quiet here.
         self.use_links_of(peer);
         self.own().last_seen.insert(peer, now.wall);
         self.counters().links_proven += 1;
+
         if let Some(dial) = dial {
             self.note_answer(id, dial, peer);
             self.emit(Change::DialSucceeded { dial, peer });
@@ -218,10 +233,12 @@ impl Context<'_, Connections> {
         if is_first {
             self.notify(Event::PeerConnected { peer, link: id });
         }
+
         self.note_endpoint(remote, peer);
         self.send_own_record(id);
         self.send_trust(peer);
         self.send_candidates(peer);
+
         self.emit(Change::LinkUp { link: id, peer });
         self.emit(Change::PeerChanged(peer));
     }

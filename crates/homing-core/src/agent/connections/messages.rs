@@ -19,6 +19,7 @@ impl Context<'_, Connections> {
     /// Charges a message to its budget and notes that the link is alive. Returns whether to handle it.
     pub(crate) fn admit_message(&mut self, id: LinkId, message: &Message) -> bool {
         let (now, kind, budget) = (self.now, message.kind(), protocols::budget(message));
+
         // A trusted peer's mail paces itself, since each batch waits for its receipts, and a full inbox
         // refuses it. A budget would drop what the peer cannot know to be too much.
         let is_paced = matches!(message, Message::Mail(_))
@@ -29,12 +30,20 @@ impl Context<'_, Connections> {
             None => &mut link.messages,
         };
         let (is_within, peer) = (is_paced || bucket.take(now.mono), link.peer());
+
+        // A message beyond the budget is no sign of life.
         if is_within {
             link.liveness.on_heard(now.mono);
         }
-        if let Some(peer) = peer.filter(|peer| is_within && fleets::is_in_doubt(self, *peer)) {
+        if is_within
+            && let Some(peer) = peer
+            && fleets::is_in_doubt(self, peer)
+        {
             self.emit(Change::LivenessChanged(peer));
         }
+
+        // A protocol with a budget of its own only loses the message. Any other excess costs the
+        // link.
         *self.counters().messages_in.entry(kind).or_default() += 1;
         match (budget, peer) {
             (Some(budget), _) if !is_within => (budget.shed)(self.counters()),
@@ -115,6 +124,7 @@ impl Context<'_, Connections> {
         if list.len() > RECORDS_PER_MESSAGE_MAX {
             return self.close_for_violation(id, "too many records in one message");
         }
+
         let sender = self.connections.caller_on(id).map(|(peer, _)| peer);
         for bytes in list {
             let record = match self.read_record(id, bytes) {
@@ -125,6 +135,7 @@ impl Context<'_, Connections> {
                 }
                 _ => continue,
             };
+
             let peer = record.node_id();
             // A home whose first run reached nobody outranks the record that it still needs. Any
             // other peer could replay an old one, to close what the owner has opened since.
@@ -134,6 +145,7 @@ impl Context<'_, Connections> {
             {
                 self.emit(Change::OtherHomeFound(Box::new(record.clone())));
             }
+
             let outranks =
                 |own: &Record| own.rank() > record.rank() && own.trust_floor >= record.trust_floor;
             if peer == self.me && self.instance.own.record().is_some_and(outranks) {

@@ -156,6 +156,7 @@ impl Part for Context<'_, Connections> {
             links.touched.extend(ids);
             changed.insert(peer);
         }
+
         match change {
             Change::Started => {
                 let related = self.related();
@@ -262,11 +263,14 @@ impl Context<'_, Connections> {
     pub(crate) fn remove(&mut self, id: LinkId, reason: String, bye: Option<ByeReason>) {
         self.own().probers.set(id, None);
         self.own().closing.retain(|closed, kept| *closed != id && *kept != id);
+
         let (now, Connections { links, admission, .. }) = (self.now, self.own());
         let Some(link) = links.remove(id) else { return };
         if !links.reaches(link.remote) {
             admission.on_link_gone(link.remote);
         }
+
+        // Nobody was told of a link without a proven peer, so only its dial needs an answer.
         let Some(proven) = link.proven else {
             if let Some(dial) = link.dial {
                 let is_refusal = bye.is_some_and(|reason| reason != ByeReason::Stopping);
@@ -278,6 +282,7 @@ impl Context<'_, Connections> {
             }
             return;
         };
+
         let (peer, was_last) = (proven.peer, !links.is_connected(proven.peer));
         if !link.brief && !links.has_persistent(peer) {
             self.notify(Event::PeerDisconnected { peer, reason });
@@ -286,6 +291,7 @@ impl Context<'_, Connections> {
             door.had_crowd = !link.liveness.pace.is_zero();
             door.stopped_at = (bye == Some(ByeReason::Stopping)).then_some(now.mono);
         }
+
         let was_stable =
             now.mono.since(proven.at) >= LINK_STABLE && bye != Some(ByeReason::Stopping);
         self.emit(Change::LinkDown {
@@ -295,6 +301,8 @@ impl Context<'_, Connections> {
             was_last,
             had_bye: bye.is_some(),
         });
+
+        // `last_seen` changes with every message, so it is saved only when the last link ends.
         if was_last && self.is_related(peer) {
             let at = self.connections.last_seen.get(&peer).copied().unwrap_or(now.wall);
             if !self.fleets.is_visitor(peer) {

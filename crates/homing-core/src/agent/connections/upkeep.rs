@@ -35,9 +35,12 @@ impl Context<'_, Connections> {
             }
             return;
         };
+
+        // The DHT has its own timeouts for a brief link, and closes it itself.
         if link.brief {
             return;
         }
+
         let is_unneeded = link.idle_since.is_some_and(|at| now.since(at) >= LINK_IDLE);
         let is_excused = now < self.silence_deadline(link);
         match link.liveness.verdict(now, self.connections.schedule.pace) {
@@ -55,6 +58,7 @@ impl Context<'_, Connections> {
             }
             Verdict::Healthy | Verdict::Dead => {}
         }
+
         if is_unneeded {
             self.close(id, ByeReason::Idle);
         }

@@ -93,9 +93,12 @@ impl Context<'_, Connections> {
                 watches.links.extend(links.public().map(|link| link.id));
             }
         }
+
+        // The links stay noted, and get the list once this instance is active.
         if !is_active {
             return;
         }
+
         let version = watches.version;
         let is_empty = watches.list.is_empty();
         for id in std::mem::take(&mut watches.links) {

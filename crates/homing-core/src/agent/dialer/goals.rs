@@ -77,13 +77,16 @@ impl Context<'_, Dialer> {
             self.emit(Change::GoalChanged(*peer));
         }
         self.own().review.seeds = seeds;
+
         if !self.may_dial() {
             return self.drop_goals();
         }
+
         for peer in self.dialer.review.peers.clone() {
             let is_trusted = self.has_handshake(peer);
             self.own().review.set_trusted(peer, is_trusted);
         }
+
         let now = self.now.mono;
         let Dialer { goals, seeds, review, due, .. } = self.own();
         let mut changed = BTreeSet::from_iter(due.take_due(now));
@@ -93,6 +96,7 @@ impl Context<'_, Dialer> {
         // Seeds are few.
         changed.extend(goals.range(Goal::Seed(0)..).map(|(goal, _)| *goal));
         changed.extend(seeds.iter().map(|seed| Goal::Seed(seed.id)));
+
         for goal in changed {
             self.review_goal(goal);
         }
@@ -130,6 +134,7 @@ impl Context<'_, Dialer> {
         if !self.is_wanted(goal) {
             return self.drop_goal(goal);
         }
+
         let now = self.now.mono;
         if !self.dialer.goals.contains_key(&goal) {
             let delay = match goal {
@@ -139,6 +144,7 @@ impl Context<'_, Dialer> {
             self.own().goals.insert(goal, Redial::due_at(now.after(delay)));
             self.announce(goal);
         }
+
         let reached = is_reached(self, goal);
         if reached {
             self.own().queue.window.on_reached(now, &goal);
@@ -150,12 +156,14 @@ impl Context<'_, Dialer> {
                 redial.put_off(now);
             }
         });
+
         if !self.dialer.goals[&goal].is_due(now) {
             return;
         }
         if goal.peer().is_some_and(|peer| overload::awaits_hub(self, now, peer)) {
             return self.with_goal(goal, |redial| redial.put_off(now.after(LAG_GRACE)));
         }
+
         let has_work = self.host_to_ask(goal).is_some() || !self.new_routes(goal).is_empty();
         if !has_work && self.awaits_introduction(goal) {
             // Its end brings the next attempt forward. Lookups would only keep the relay from it.
@@ -163,6 +171,8 @@ impl Context<'_, Dialer> {
             let pause = if has_door { LAG_GRACE } else { BUSY_MAX };
             return self.with_goal(goal, |redial| redial.put_off(now.after(pause)));
         }
+
+        // An attempt with nothing new to dial or to ask for need not wait in the queue.
         match self.urgency(goal).filter(|_| has_work) {
             Some(urgency) => {
                 self.own().queue.push(now, goal, urgency);
@@ -268,6 +278,7 @@ impl Context<'_, Dialer> {
             dials.push((dial, None));
             tried.push("an introduction by its relay".to_owned());
         }
+
         // An introduction brings a newer record by itself.
         if let Goal::Peer(peer) = goal
             && !fleets::is_only_stand_in(self, peer)
@@ -279,6 +290,7 @@ impl Context<'_, Dialer> {
             self.emit(Change::LookUp(LookupKey::NodeId(peer)));
             tried.push("a record lookup at neighbours".to_owned());
         }
+
         self.plan_search(goal);
         if let Goal::Peer(peer) = goal
             && fleets::awaits_stand_in(self, Some(&LookupKey::NodeId(peer)))
@@ -288,10 +300,12 @@ impl Context<'_, Dialer> {
         if self.request_pointer(goal) {
             tried.push("the lookup server".to_owned());
         }
+
         self.with_backoff(goal, |redial, wait| {
             redial.tried.extend(tried);
             redial.on_attempt(now, dials, wait);
         });
+
         if let Goal::Peer(peer) = goal {
             let is_urgent = matches!(self.urgency(goal), Some(Urgency::Call));
             self.inquire(peer, is_urgent);

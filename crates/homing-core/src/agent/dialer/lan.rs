@@ -57,6 +57,7 @@ impl Context<'_, Dialer> {
             return;
         }
         self.note_places(change);
+
         let soon = self.now.mono.after(LAN_SILENCE);
         let Dialer { lan, leads, .. } = self.own();
         match change {

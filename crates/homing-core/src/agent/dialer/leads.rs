@@ -80,6 +80,7 @@ impl Context<'_, Dialer> {
                 let peer = record.node_id();
                 let known = self.directory.known.record(peer);
                 let is_newest = known.is_none_or(|known| known.precedence(&record).is_lt());
+
                 // A private agent's addresses admit no stranger, and a dial would show it ours.
                 let is_private = !record.relays.is_empty() && record.direct.is_empty();
                 let lead = self.lead(peer);
@@ -87,11 +88,14 @@ impl Context<'_, Dialer> {
                 lead.relays = is_newest.then(|| record.relays.clone());
                 lead.direct = if is_private { Vec::new() } else { direct };
                 self.follow_lead(peer);
+
+                // An expired ticket still gives a lead, although its record is of no use.
                 if record.check_lifetime(self.now).is_ok() {
                     self.emit(Change::RecordFound { record, from: None });
                 }
             }
         }
+
         self.finish(request, Ok(Answer::Done { changed: true }));
     }
 

@@ -249,6 +249,7 @@ impl Part for Context<'_, Dialer> {
         let now = self.now.mono;
         self.note_change(change);
         self.note_change_for_lan(change);
+
         match change {
             Change::Started => {
                 for hint in self.settings.peers.clone() {

@@ -48,22 +48,27 @@ pub(in crate::agent) fn is_expected(state: &State, dial: DialId, peer: NodeId) -
         }
         Some(Goal::Seed(id)) => state.dialer.seed(*id),
     };
+
     let Some(seed) = seed else { return true };
     let named = match &seed.target {
         SeedTarget::Relay(_) => return true,
         SeedTarget::Hint(PeerHint::Ticket { record, .. }) => return record.node_id() == peer,
         SeedTarget::Hint(PeerHint::At { peer, .. } | PeerHint::Named { peer, .. }) => peer,
     };
+
+    // A hint that names nobody takes whoever answers, unless its host name has led astray.
     let Some(named) = named else {
         let is_linked = seed.peer == Some(peer) && state.connections.links.carries(peer);
         return !(is_linked && is_astray(state, seed, peer));
     };
+
     match (named, naming::resolve(state, state.now, named, 0)) {
         (PeerRef::NodeId(id), _) => *id == peer,
         (PeerRef::Address(address), _) => address.matches(&peer),
         (_, Ok(found)) => found.peer == peer,
         (PeerRef::Member(_), Err(_)) => false,
         (PeerRef::Name(name), Err(_)) => {
+            // A name that does not resolve is compared with what the peer itself claims.
             let record = state.directory.known.record(peer);
             record.is_some_and(|record| record.name.as_ref() == Some(name))
                 || peer.to_string().starts_with(name.as_str())

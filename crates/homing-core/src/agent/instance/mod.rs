@@ -49,6 +49,7 @@ pub(crate) struct Instance {
 impl Instance {
     pub(super) fn new(Setup { now, settings, key, stored, .. }: &mut Setup<'_>) -> Self {
         let mut own = OwnRecord::new(*now, settings, key, stored.own_record.as_ref());
+
         // A revocation raises the floor even if no record was ever published with it.
         let revocations = stored.statements.iter().filter(|s| s.kind == StatementKind::Revoke);
         let revocations = revocations.filter(|s| s.unconfirmed().is_none());
@@ -56,6 +57,7 @@ impl Instance {
         for it in revocations.filter(|s| s.from == key.public() && Some(s.issued) > published) {
             own.floors.raise(key.public().node_id(), &Subject::Peer(it.to), it.issued);
         }
+
         let (instance, main) = (settings.instance, settings.main);
         Self {
             own,
@@ -255,9 +257,12 @@ impl Context<'_, Instance> {
     /// Handles a record of this identity from another run.
     fn on_own_seen(&mut self, seen: &Record) {
         let (now, settings, seq) = (self.now, self.settings.clone(), seen.sequence.0);
+
+        // Even an outdated record can tell of something that its run has ended.
         let floors = inherited_floors(&self.key, seen);
         let own = &mut self.own().own;
         let has_risen = own.floors.merge(&floors);
+
         let before = own.superseded().map(|newer| newer.instance);
         match own.on_seen(now, seen, &settings) {
             OwnRecordOutcome::Known | OwnRecordOutcome::Old => {}
@@ -278,6 +283,7 @@ impl Context<'_, Instance> {
                 }
             }
         }
+
         if has_risen && self.is_active() {
             self.emit(Change::FloorInherited(floors));
         }

@@ -81,12 +81,15 @@ impl Context<'_, Instance> {
         if self.standby_deadline().is_none_or(|at| at > now.mono) {
             return;
         }
+
+        // The successor's silence counts only if this host was online during the round.
         let mut targets = self.control_targets();
         let Some(standby) = &mut self.own().standby else { return };
         let alive = std::mem::take(&mut standby.successor_answered);
         let online = std::mem::take(&mut standby.others_answered) || targets.is_empty();
         standby.misses = if online && !alive { standby.misses + 1 } else { 0 };
         standby.round_ends = now.mono.after(STANDBY_ROUND);
+
         if standby.misses >= standby.misses_needed {
             info!("the newer instance of this identity stopped responding; resuming");
             let settings = self.settings.clone();
@@ -95,6 +98,8 @@ impl Context<'_, Instance> {
             self.own().drained = false;
             return;
         }
+
+        // While the successor answers, nobody else has to show that the network works.
         if alive {
             targets.clear();
         }

@@ -97,10 +97,12 @@ impl Part for Context<'_, AvailabilityState> {
             }
             Change::PeerMoved(record) => {
                 let (peer, settled) = (record.node_id(), self.now.mono.after(SUCCESSOR_SETTLING));
+                // What an earlier run has said about itself does not hold for its successor.
                 if self.availability.peers.get(&peer).is_some_and(|(of, _)| *of != record.instance)
                 {
                     self.forget(peer);
                 }
+
                 for gone in self.own().drained.iter_mut().filter(|gone| gone.peer == peer) {
                     gone.until = gone.until.min(settled);
                 }

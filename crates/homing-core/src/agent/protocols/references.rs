@@ -47,6 +47,7 @@ impl ReferenceState {
 impl Part for Context<'_, ReferenceState> {
     fn on_change(&mut self, change: &Change) {
         self.own().up.touched.note(change);
+
         match change {
             // Messages in flight may be lost, so everything is resent on any remaining link.
             Change::LinkDown { peer, .. } => self.own().up.repeat(*peer),
@@ -248,6 +249,7 @@ impl Context<'_, ReferenceState> {
                     self.emit(Change::run_in_dht(Purpose::FindReference(slot), find));
                 }
                 ReferencesOutput::Find(slot) => {
+                    // Without a DHT the search ends at once, so that nothing waits for its result.
                     let (values, agreed) = (Vec::new(), Default::default());
                     self.feed(ReferencesInput::Found { slot, values, replicas: 0, agreed });
                 }

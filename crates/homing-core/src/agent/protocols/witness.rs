@@ -148,12 +148,15 @@ impl Context<'_, WitnessState> {
 
     fn pump(&mut self) {
         self.own().wakeup = self.witness.machine.next_wakeup();
+
         while let Some(output) = self.own().machine.poll_output() {
             match output {
                 WitnessOutput::Persist(write) => self.persist(vec![Write::Witness(write)]),
                 WitnessOutput::Send(peer, message) => {
                     let link = self.connections.usable_link(peer).map(|link| link.id);
-                    if let Some(link) = link.filter(|_| self.is_admitted(peer)) {
+                    if let Some(link) = link
+                        && self.is_admitted(peer)
+                    {
                         let encoded = Message::Audit(message.encode());
                         if matches!(message, WitnessMessage::Query(_) | WitnessMessage::Submit(_)) {
                             self.send_request(link, encoded);

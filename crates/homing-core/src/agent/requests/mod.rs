@@ -91,6 +91,7 @@ impl Part for Context<'_, Requests> {
             }
             _ => self.own().changed.extend(change.peer()),
         }
+
         match change {
             Change::Finished { request, outcome } => {
                 self.forget(*request);
@@ -171,6 +172,8 @@ impl Context<'_, Requests> {
         if let Err(failure) = self.check_active() {
             return self.reply(request, Err(failure));
         }
+
+        // Whatever its stage waits for, the command is looked at again when its time is over.
         self.own().due.set(request, Some(ends));
         let is_over = ends <= self.now.mono;
         match stage {

@@ -44,6 +44,7 @@ impl Context<'_, Requests> {
         let Some(link) = self.connections.best_link(peer) else {
             return self.advance_unconnected(request, peer, began, ends <= now);
         };
+
         if ends <= now {
             let what = "an answer over a live link";
             let is_delayed = overload::is_delayed(self, now, link, began);
@@ -54,11 +55,14 @@ impl Context<'_, Requests> {
                 _ => self.time_out(request, what),
             };
         }
+
+        // The last echo may have been lost with its link, so a new link gets one at once.
         let link = link.id;
         let is_new_link = echoes.sent.values().all(|(over, _)| *over != link);
         if let Some(again) = echoes.again.filter(|at| *at > now && !is_new_link) {
             return self.look_again(request, again);
         }
+
         let token = self.rng().token();
         let again = now.after(ECHO_REPEAT);
         if let Some(echoes) = self.own().pending.echoes_mut(request) {
@@ -102,6 +106,7 @@ impl Context<'_, Requests> {
         if self.await_return(request, peer, began, is_over) {
             return;
         }
+
         let ready = self.connections.link_for_streams(peer);
         let access = self.access(self.now, peer);
         let access = ready.map_or(access, |(_, door)| access.at(door.endpoint));
@@ -109,6 +114,7 @@ impl Context<'_, Requests> {
             Ok(evidence) => evidence,
             Err(failure) => return self.reply(request, Err(failure)),
         };
+
         if let Some((link, door)) = ready {
             let target = self.connections.target_of(peer, door);
             let connected = Answer::Connected { peer, link: Some(link.id), target };
@@ -194,19 +200,26 @@ impl Context<'_, Requests> {
         if self.directory.known.is_retired(peer) {
             return self.reply(request, Err(Failure::Retired { peer }));
         }
+
+        // Without any route, the rest of the command's time would not help.
         let goal = self.dialer.goals.get(&Goal::Peer(peer));
-        let is_hopeless = goal.is_some_and(|g| g.attempted) && dialer::is_unroutable(self, peer);
+        let is_hopeless =
+            goal.is_some_and(|goal| goal.attempted) && dialer::is_unroutable(self, peer);
         if !is_hopeless && !is_over {
             return;
         }
         if !is_hopeless && overload::is_busy(self, self.now.mono, peer, began) {
             return self.reply_busy(request, peer, "a link with the peer");
         }
+
         let mut tried: Vec<String> = goal.iter().flat_map(|goal| &goal.tried).cloned().collect();
         if tried.is_empty() {
             // A link that came up has cleared the list, and has been closed again.
             tried.extend(routes::to_peer(self, peer).into_iter().map(|(_, route)| route));
         }
+
+        // A member that stays lacks a record only while it does not run, so it is reported as
+        // offline rather than as having no route.
         let is_absent =
             self.is_expected_back(peer) && self.directory.known.valid(self.now, peer).is_none();
         let failure = if self.instance.own.record().is_none() {

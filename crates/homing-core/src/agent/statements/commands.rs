@@ -42,16 +42,21 @@ impl Context<'_, Statements> {
         options: &GrantOptions,
     ) -> Outcome {
         self.check_active()?;
+
         let beyond_policy = options.beyond_policy;
         let (now, trust) = (self.now, &self.statements.trust);
         let (state, pair) = (trust.state(now, peer), trust.pair(peer));
         let ours = pair.and_then(|p| p.ours.as_ref());
         let is_mutual = state == TrustState::Mutual;
+
         check_length(ours, lifetime)?;
         let lifetime = lifetime.or(ours.filter(|_| !is_mutual).and_then(SignedStatement::length));
         let expires = end_of(now, lifetime)?;
         let scope = checked_scope(services)?;
         let offer = offered_scope(options)?;
+
+        // Once trust is mutual, a handshake only asks the peer for more, unless it is to lift our
+        // grant beyond the policy.
         if is_mutual && (!beyond_policy || ours.is_some_and(is_exception)) {
             let old = ours.map_or_default(|s| s.limits().clone());
             if options.limits_for(&Scope::All, ours, None) != old {
@@ -62,12 +67,14 @@ impl Context<'_, Statements> {
                 let problem = "trust is mutual, so only `approve` can change what the peer may use";
                 return Err(Failure::Invalid(problem.into()));
             }
+
             let more = scope.filter(|more| !self.may_use(peer, more));
             return match pair.zip(more).and_then(|(pair, more)| pair.request_more(now, more)) {
                 Some(terms) => self.enact(Step::giving(peer, Terms { reason, ..terms }), options),
                 None => self.answer(peer, false),
             };
         }
+
         // An agent that has kept its offer apart from its request goes on doing so.
         let offer = offer.or(ours.filter(|s| request::is_one_way(s)).map(|s| s.scope()));
         let (scope, requested) = if is_mutual {
@@ -84,11 +91,14 @@ impl Context<'_, Statements> {
                 "{service} is not offered, so only the peer's owner can set limits on it"
             )));
         }
+
         let adds_limits = ours.is_some_and(|s| adds_limits(s, &limits));
         // The peer could hand the wider offer back after a move.
         let offers_less = options.offer.is_some()
             && ours
                 .is_some_and(|s| s.consents(now) && union(scope.clone(), Some(s.scope())) != scope);
+
+        // The same request is delivered again rather than signed anew.
         let is_repeated = ours.is_some_and(|s| {
             s.kind == StatementKind::Request
                 && *s.limits() == limits
@@ -102,6 +112,7 @@ impl Context<'_, Statements> {
             }
             return self.answer(peer, false);
         }
+
         let terms = Terms {
             services,
             expires: expires.or(ours.filter(|_| is_mutual).and_then(|s| s.expires)),
@@ -113,6 +124,8 @@ impl Context<'_, Statements> {
             limits,
             ..Terms::no(StatementKind::Request)
         };
+
+        // A statement that takes something away must keep the earlier one from being restored.
         let ends_exception = ours.is_some_and(|s| s.consents(now) && is_exception(s));
         let restricts =
             adds_limits || offers_less || (deference == Some(Deference::Narrow) && ends_exception);
@@ -142,10 +155,13 @@ impl Context<'_, Statements> {
         let state = pair.state(now);
         let request = request::pending(state, pair.ours.as_ref(), pair.theirs.as_ref());
         options.answers.check(reference, state, request.as_ref())?;
+
         check_length(pair.ours.as_ref(), lifetime)?;
         let scope = offered_scope(options)?.or(checked_scope(services)?);
         let new_condition = require.clone().is_some_and(|new| new.map(Ok) != pair.required);
         let deference = self.access(now, peer).new_deference(beyond_policy);
+
+        // What the owner has not chosen comes from the request or from our earlier grant.
         let (default_scope, default_end) = match (state, &pair.ours, &pair.theirs, &request) {
             (TrustState::Pending, .., Some(request)) => {
                 (request.scope.clone(), renewal::end(now, request.length, request.expires))
@@ -161,6 +177,7 @@ impl Context<'_, Statements> {
                 {
                     self.check_not_ended(ours, more)?;
                 }
+
                 let same_scope = scope.as_ref().is_none_or(|s| *s == ours.approved_scope());
                 let is_lifted = beyond_policy && !is_exception(ours);
                 if same_scope
@@ -172,6 +189,7 @@ impl Context<'_, Statements> {
                 {
                     return self.answer(peer, false);
                 }
+
                 match (ours.approved_scope(), more) {
                     // Within a policy, `all` meant no limit of our own rather than every service.
                     (Scope::All, Some(more)) if is_lifted => (more, ours.expires),
@@ -181,12 +199,14 @@ impl Context<'_, Statements> {
             }
             _ => return Err(Failure::NoRequest { what: reference.to_string() }),
         };
+
         // Choosing among the services that were shown does not lift the limits shown with them.
         let is_choice = options.answers != Answers::Any && scope != Some(Scope::All);
         let asked = request.as_ref().filter(|_| scope.is_none() || is_choice);
         let scope = scope.unwrap_or(default_scope);
         let limits = options.limits_for(&scope, pair.ours.as_ref(), asked);
         let adds_limits = pair.ours.as_ref().is_some_and(|old| adds_limits(old, &limits));
+
         let mut terms = Terms {
             kind: StatementKind::Grant,
             services: services_of(scope.clone()),
@@ -200,6 +220,7 @@ impl Context<'_, Statements> {
             deference,
             limits,
         };
+
         // An exception in force stays one as it shrinks, but grows only on purpose.
         if let Some(old) =
             pair.ours.as_ref().filter(|s| state == TrustState::Mutual && is_exception(s))
@@ -216,6 +237,8 @@ impl Context<'_, Statements> {
                 return Err(Failure::BeyondPolicy { peer });
             }
         }
+
+        // A grant that takes something away must keep the earlier one from being restored.
         let is_stricter = new_condition || adds_limits;
         let Some(old) = pair.ours.filter(|_| state == TrustState::Mutual || is_stricter) else {
             return self.enact(Step::giving(peer, terms), options);

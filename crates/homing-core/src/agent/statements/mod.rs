@@ -78,6 +78,7 @@ impl Statements {
 impl Part for Context<'_, Statements> {
     fn on_change(&mut self, change: &Change) {
         self.own().touched.note(change);
+
         match change {
             // This part has had its tick by then, and a grant must narrow at once.
             Change::AccessChanged(_) => {
@@ -169,12 +170,14 @@ impl Context<'_, Statements> {
             self.emit(Change::EpochReturned(returned.epoch()));
             self.forget_offers(returned.issued);
         }
+
         // The dates of a stolen key mean nothing, so the owner decides and not the floor.
         let mut restored = restored.or(void.take_if(|s| s.generation() < self.key.epoch()));
         // A grant of ours that predates the trust floor is answered with a revocation.
         let revoked = void.and_then(|void| {
             self.sign(peer, Terms { above: void.sequence, ..Terms::no(StatementKind::Revoke) }).ok()
         });
+
         let floors = &self.instance.own.floors;
         let reduced =
             restored.as_ref().and_then(|old| self.without_ended(old, theirs.as_ref(), floors));
@@ -184,6 +187,7 @@ impl Context<'_, Statements> {
             None => reduced.inspect(|_| restored = None).or(restored.clone()),
         };
         let ours = revoked.or(ours);
+
         let mut batch: Vec<Write> =
             [&theirs, &ours].into_iter().flatten().cloned().map(Write::Statement).collect();
         let has_changed = !batch.is_empty();
@@ -191,6 +195,7 @@ impl Context<'_, Statements> {
             batch.extend(self.write_record_of(peer));
             self.persist(batch);
         }
+
         if let Some(statement) = theirs {
             self.counters().statements_accepted += 1;
             self.own().trust.keep_theirs(peer, statement);
@@ -203,6 +208,7 @@ impl Context<'_, Statements> {
             info!(peer = %peer.fmt_short(), "own statement restored from the peer's copy");
             self.notify(Event::TrustRestored { peer });
         }
+
         if has_changed {
             self.output(Output::PermitsChanged { peer: Some(peer) });
         }

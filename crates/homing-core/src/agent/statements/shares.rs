@@ -95,6 +95,7 @@ impl Context<'_, Statements> {
         if self.access(self.now, peer).is_under_policy() {
             return Err(ClaimRefusal::Member);
         }
+
         let mut loans = Loans::in_force(self.now, pair);
         let loan = loan_of(offer);
         let required = offer.requirement.clone().map(Ok);
@@ -111,6 +112,7 @@ impl Context<'_, Statements> {
         {
             return Err(ClaimRefusal::Conflict);
         }
+
         if !has_all {
             loans = with_offer(loans, offer);
             if changes_requirement {
@@ -165,6 +167,7 @@ impl Context<'_, Statements> {
 
     pub(crate) fn withdraw_shares(&mut self, service: &Service) -> Outcome {
         self.check_active()?;
+
         let now = self.now.wall;
         let mut statements = Vec::new();
         for (peer, pair) in self.statements.trust.iter() {
@@ -178,6 +181,8 @@ impl Context<'_, Statements> {
                 statements.push(grant.reduced(&self.key, Some(rest)).map_err(invalid)?);
             }
         }
+
+        // An open offer would lend the service again.
         let mut changed = false;
         for offer in self.own().offers.iter_mut().filter(|it| it.service == *service) {
             if offer.is_open(now) {
@@ -188,11 +193,13 @@ impl Context<'_, Statements> {
         if changed {
             self.save_offers();
         }
+
         // After a move, a borrower that has not connected yet may hold a grant too.
         if !statements.is_empty() || self.settings.may_have_moved {
             self.keep_ended(statements, Subject::Service(service.clone()));
             changed = true;
         }
+
         Ok(Answer::Done { changed })
     }
 

@@ -110,6 +110,7 @@ impl Unsaved {
                     }
                     self.mark(Subject::TrustFloor, position);
                 }
+
                 // The queue has no wall clock, so it keeps the earlier record only if that stays
                 // valid until the next renewal.
                 self.before_floor.take_if(|it| it.expires < record.issued.after(half_life(record)));
@@ -145,6 +146,7 @@ impl Unsaved {
             Write::Fleet(row) if row.is_own() => Subject::OwnMemberships,
             _ => return,
         };
+
         self.mark(subject, position);
     }
 
@@ -212,6 +214,7 @@ impl Unsaved {
         // No link opens without the record, so an outage does not hold it. Its sequence follows the
         // clock, which also protects an agent that has lost its store.
         let record = self.need(&Subject::OwnRecord, Wait::UntilStall);
+
         match message {
             Message::Hello(_) | Message::Records(_) | Message::Answer(_) | Message::Gossip(_) => {
                 record

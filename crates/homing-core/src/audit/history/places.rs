@@ -123,6 +123,7 @@ impl History {
         compiled: Wall,
         mut logs: BTreeMap<Wall, (LogEvidence, VerifiedLog)>,
     ) -> Self {
+        // A log that a later one names is a place too, even if nobody has a copy of it.
         let named = logs.values().flat_map(|(_, log)| log.previous().map(|it| (log.epoch, it)));
         for (epoch, previous) in named.collect::<Vec<_>>() {
             let absent =
@@ -133,6 +134,7 @@ impl History {
                 log.claims.push((previous.size, previous.root));
             }
         }
+
         let marks = logs.values().flat_map(|(_, log)| log.marks.values());
         let replaced: BTreeSet<Wall> = marks
             .filter_map(|(_, mark)| match mark {
@@ -140,6 +142,8 @@ impl History {
                 _ => None,
             })
             .collect();
+
+        // The sort is stable, so the logs of one epoch stay in the order in which they began.
         let mut logs: Vec<_> = logs.into_iter().collect();
         logs.sort_by_key(|(_, (_, log))| log.epoch);
         let latest = logs.last().map(|(begun, _)| *begun);
@@ -151,11 +155,13 @@ impl History {
             if last_epoch.replace(log.epoch).is_some_and(|last| last < log.epoch) {
                 before = log.previous().map(|previous| previous.begun).max().or(before);
             }
+
             let findings =
                 [stolen(&log, epoch), unlinked(&log, before), missing(&log), conflict(&log)];
             for (kind, text) in findings.concat() {
                 gaps.push(Gap { log: name.clone(), kind, text });
             }
+
             let without_stop = match latest {
                 Some(latest) if latest == begun => Ending::Open,
                 _ if replaced.contains(&begun) => Ending::Replaced,
@@ -163,6 +169,7 @@ impl History {
             };
             places.push(place(name, begun, evidence, &log, without_stop));
         }
+
         Self { owner, compiled_by, compiled, places, gaps }
     }
 }

@@ -176,10 +176,13 @@ impl Context<'_, DhtState> {
         let Some(dht) = self.node_mut() else { return };
         let contacts = dht.machine.table().len();
         debug!(?outcome, ?report, contacts, "joined the DHT");
+
         let bootstrap = &mut dht.bootstrap;
         bootstrap.under_way = false;
         bootstrap.slow_seeds.clear();
         bootstrap.newcomers_at = Some(now.mono.after(DHT_NEWCOMERS_INTERVAL));
+
+        // The retry is spread, so that agents which were cut off together do not return together.
         if contacts == 0 {
             bootstrap.retry_at =
                 Some(now.mono.after(bootstrap.retry_after.mul_f64(jitter.as_secs_f64())));
@@ -188,9 +191,12 @@ impl Context<'_, DhtState> {
             (bootstrap.retry_at, bootstrap.retry_after) = (None, DHT_REJOIN.first);
             dht.put_soon(now.mono);
         }
+
+        // The lookups that have waited for the join go ahead even if it has found nobody.
         for (purpose, command) in std::mem::take(&mut dht.held) {
             dht.start(purpose, command);
         }
+
         if contacts > 0 && !dht.serving {
             self.emit(Change::DhtRejoined);
         }

@@ -211,12 +211,15 @@ impl Context<'_, DhtState> {
         let place = &contact.place;
         let one_door = !self.has_two_doors();
         let hides = !one_door && !self.is_pairwise(contact.id);
+
         if let Some(record) = self.directory.known.valid(now, contact.id)
             && record.instance == place.instance
         {
             let targets = routes::to_peer(self, contact.id).into_iter().map(|(target, _)| target);
             return targets.filter(|target| !hides || comes_from_front(target)).collect();
         }
+
+        // Without a record of that instance, only the contact itself says where it is.
         let relays: Vec<_> = place.relay.iter().map(|r| r.as_ref().clone()).collect();
         // A private node only queries contacts through relays; see `delegated`.
         let direct: Vec<_> = place.direct.into_iter().filter(|_| !hides).collect();
@@ -224,10 +227,12 @@ impl Context<'_, DhtState> {
         if relays.is_empty() && direct.is_empty() {
             return routes;
         }
+
         let from = if hides { Door::Front } else { Door::Main };
         let endpoint = place.instance;
         let target = DialTarget::Endpoint { endpoint, from, relays, direct: direct.clone() };
         routes.push(target);
+
         // A contact that restarted has a new instance key at the same address.
         let alone = self.dht.node.as_deref().is_some_and(|f| f.machine.table().is_empty());
         if alone && one_door && !direct.is_empty() {
@@ -299,6 +304,7 @@ impl Context<'_, DhtState> {
         if !std::mem::take(&mut self.own().brief_changed) && !is_due {
             return;
         }
+
         let (mut unneeded, mut outbound, mut inbound) = (Vec::new(), Vec::new(), Vec::new());
         let mut next: Option<Mono> = None;
         for (id, brief) in &self.dht.brief_links {
@@ -309,17 +315,21 @@ impl Context<'_, DhtState> {
                 continue;
             }
             next = next.into_iter().chain([deadline]).min();
+
+            // A link that awaits a response is never closed to make room.
             if brief.pending_since.is_none() {
                 let idle = if link.dial.is_some() { &mut outbound } else { &mut inbound };
                 idle.push((brief.used(link), link.id));
             }
         }
+
         for (mut idle, max) in [(outbound, DHT_LINKS_MAX), (inbound, DHT_LINKS_INBOUND_MAX)] {
             if let Some(surplus @ 1..) = idle.len().checked_sub(max) {
                 idle.sort_unstable();
                 unneeded.extend(idle[..surplus].iter().map(|(_, id)| *id));
             }
         }
+
         self.own().brief_deadline = next;
         for link in unneeded {
             self.emit(Change::CloseLink(link, ByeReason::Idle));

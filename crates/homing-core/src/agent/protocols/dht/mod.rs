@@ -123,6 +123,7 @@ impl DhtState {
             put_at: None,
             put_last: None,
         });
+
         Self {
             node: node.map(Box::new),
             brief_links: BTreeMap::new(),
@@ -242,6 +243,7 @@ impl Part for Context<'_, DhtState> {
             }
             _ => return,
         }
+
         self.pump();
     }
 

@@ -35,12 +35,16 @@ impl Context<'_, DhtState> {
             dht.bootstrap.unsuitable_since = None;
             return;
         }
+
+        // A server stays one for a while, so that a short disturbance does not change its role
+        // twice.
         let since = *dht.bootstrap.unsuitable_since.get_or_insert(now.mono);
         let deferred =
             dht.serving && !first && !dht.passive && now.mono.since(since) < DHT_ROLE_DELAY;
         if deferred {
             return;
         }
+
         dht.bootstrap.unsuitable_since = None;
         dht.serving = fits;
         dht.machine.set_server(fits);
@@ -48,6 +52,7 @@ impl Context<'_, DhtState> {
             // Its siblings have met it as a client, and left it out of their tables.
             dht.start(Purpose::Nothing, DhtCommand::Join { seeds: Vec::new() });
         }
+
         debug!(serving = fits, "role in the DHT changed");
         self.audit(Fact::Role(RoleChange { role: "dht_server".into(), on: fits }));
         self.emit(Change::DhtRoleChanged);

@@ -20,6 +20,7 @@ pub(crate) fn view(state: &State, now: Now) -> Option<DhtView> {
         failures: entry.failures,
         linked: state.connections.links.is_connected(entry.contact.id),
     };
+
     Some(DhtView {
         role: dht.settings.role,
         mode: dht.machine.mode(),
@@ -34,7 +35,7 @@ pub(crate) fn view(state: &State, now: Now) -> Option<DhtView> {
         values: machine.values().len(),
         value_bytes: machine.values().bytes(),
         stats: machine.stats(),
-        links: state.connections.links.iter().filter(|l| l.brief).count(),
+        links: state.connections.links.iter().filter(|link| link.brief).count(),
         convergence: dht.convergence.view(now.mono, machine),
     })
 }

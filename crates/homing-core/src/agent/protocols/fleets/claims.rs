@@ -39,6 +39,7 @@ impl Context<'_, FleetState> {
         if let Some(open) = self.fleets.claims.open.get(&peer) {
             return *open == 0;
         }
+
         let machine = &self.fleets.machine;
         if self.settings.public || !machine.is_named_as_caller(peer) {
             return true;
@@ -46,11 +47,14 @@ impl Context<'_, FleetState> {
         if !self.access(self.now, peer).is_member() {
             return false;
         }
+
+        // Only a fleet with a linked seed can answer, so the caller waits for no other.
         let names: Vec<(Name, Name)> = machine
             .claims_of(peer)
             .filter(|claim| machine.has_seed(claim.fleet()))
             .filter_map(|it| Some((machine.ledger(it.fleet())?.name().clone(), it.name.clone()?)))
             .collect();
+
         let now = self.now;
         for (fleet, name) in &names {
             // The IDs of commands count up and never get this high.
@@ -60,6 +64,7 @@ impl Context<'_, FleetState> {
             *claims.open.entry(peer).or_default() += 1;
             machine.find(now, request, Some(fleet), &LookupKey::Name(name.clone()), Need::Answer);
         }
+
         names.is_empty()
     }
 

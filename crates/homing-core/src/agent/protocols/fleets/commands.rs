@@ -15,6 +15,7 @@ impl Context<'_, FleetState> {
         if matches!(command, FleetCommand::Publish(_) | FleetCommand::PassOn(_)) {
             self.note_news();
         }
+
         let FleetState { machine, startup_ends, .. } = self.own();
         let changed = match command {
             FleetCommand::Join { token, ephemeral, default_name } => {
@@ -58,6 +59,7 @@ impl Context<'_, FleetState> {
                 Ok(false)
             }
         };
+
         self.tick();
         self.finish(request, changed.map(|changed| Answer::Done { changed }));
     }

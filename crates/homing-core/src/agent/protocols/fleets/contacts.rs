@@ -278,6 +278,8 @@ impl Context<'_, FleetState> {
                 self.review_contact(peer);
             }
         }
+
+        // Idle contacts go first, because that makes room for the members that wait.
         for peer in self.own().review.idle.take_due(now) {
             self.drop_contact(peer);
         }
@@ -286,6 +288,7 @@ impl Context<'_, FleetState> {
         {
             self.follow_need(peer);
         }
+
         if crate::work::may_scan(self.fleets.contacts.len()) {
             for peer in self.fleets.contacts() {
                 assert!(
@@ -318,6 +321,7 @@ impl Context<'_, FleetState> {
         everyone |= now < replace(&mut review.at, now);
         let expired = review.expiries.iter().take_while(|(at, _)| *at <= now);
         peers.extend(expired.map(|(_, peer)| *peer));
+
         if everyone || !peers.is_empty() {
             self.own().publishers.is_current = false;
         }
@@ -327,6 +331,7 @@ impl Context<'_, FleetState> {
             }
             self.emit(Change::AccessChanged(Some(peer)));
         }
+
         if everyone {
             self.output(Output::PermitsChanged { peer: None });
             self.emit(Change::AccessChanged(None));

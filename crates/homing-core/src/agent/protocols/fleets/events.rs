@@ -32,6 +32,7 @@ impl Context<'_, FleetState> {
             subject: change.subject(),
             detail: change.to_string(),
         };
+
         match change {
             FleetChange::Admitted { member, .. }
                 if *member != self.me
@@ -42,6 +43,7 @@ impl Context<'_, FleetState> {
             }
             _ => self.audit(Fact::Fleet(fact)),
         }
+
         let joined = matches!(change, FleetChange::Admitted { member, .. } if *member == self.me);
         if joined || matches!(change, FleetChange::Delegated { .. } | FleetChange::Rotated { .. }) {
             // The memberships in records that arrived earlier could not be checked then.
@@ -52,12 +54,14 @@ impl Context<'_, FleetState> {
                 self.own().machine.handle_record(now, &record, Interest::Incidental);
             }
         }
+
         if joined || matches!(change, FleetChange::Policy { .. }) {
             self.review_grants();
         }
         if let FleetChange::Removed { member } = change {
             self.emit(Change::MemberRemoved(*member));
         }
+
         self.notify(Event::Fleet(event));
     }
 }

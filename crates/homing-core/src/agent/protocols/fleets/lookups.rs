@@ -242,6 +242,7 @@ impl Context<'_, FleetState> {
             self.fleets.commands.all[&request];
         let fleet = fleet_of(reference).cloned();
         let key = lookup_key(reference);
+
         let is_ready = |id| {
             machine.has_seed(id)
                 && machine.ledger(id).is_some_and(|ledger| ledger.policy().is_some())
@@ -254,6 +255,7 @@ impl Context<'_, FleetState> {
                 return self.own().commands.deadlines.set(request, Some(ends));
             }
         }
+
         let is_located = is_located(self, reference);
         if is_located
             && (machine.is_settled(now, fleet.as_ref(), &key)
@@ -261,6 +263,7 @@ impl Context<'_, FleetState> {
         {
             return self.resume_command(request);
         }
+
         let FleetState { machine, commands, .. } = self.own();
         commands.awaiting_seed.remove(&request);
         // A member that is known must not be missed because its relay is slow.

@@ -95,8 +95,11 @@ impl FleetState {
         machine.take_over_stored(*now);
         machine.handle_wakeup(*now);
         machine.set_configured_name(*now, settings.name.clone());
+
+        // An agent that is in a fleet may have missed removals while it was off.
         let catch_up_ends = machine.ids(None).next().map(|_| now.mono.after(CATCH_UP));
         machine.set_catching_up(catch_up_ends.is_some());
+
         Self {
             machine,
             up: BTreeMap::new(),
@@ -244,6 +247,7 @@ impl Part for Context<'_, FleetState> {
             Change::AccessChanged(member) => self.follow_names(*member),
             _ => {}
         }
+
         self.follow_publishers(change);
         self.follow_restart(change);
         self.follow_exclusions(change);
@@ -306,6 +310,7 @@ impl Protocol for Context<'_, FleetState> {
         let Ok(mut message) = FleetMessage::decode(bytes) else {
             return self.emit(Change::GarbageReceived(link));
         };
+
         let (now, is_hello) = (self.now, matches!(message, FleetMessage::FleetHello(_)));
         if is_hello && self.connections.links.link(link).is_some_and(|link| link.brief) {
             // The peer has started to use a DHT-only link for other traffic.
@@ -318,22 +323,27 @@ impl Protocol for Context<'_, FleetState> {
             let message = Box::new(Message::Fleet(message.encode()));
             return self.emit(Change::Redeliver { link, peer, message });
         }
+
         let has_notices = matches!(&message,
             FleetMessage::About(_, Exchange::Notices { notices, .. }) if !notices.is_empty());
         if has_notices || self.dialer.unaware_relays().next().is_some() {
             self.emit(Change::LedgersCompared);
         }
+
         self.update_peer(peer);
         let (is_new, is_seed) =
             (!self.fleets.machine.has_hello_from(peer), self.dialer.is_seed(peer));
         if !self.settings.public || is_new || is_seed || !is_routine(&message) {
             self.own().needs_tick = true;
         }
+
         if is_seed {
             self.note_planned_stops(message.listings_mut());
         } else if has_notices {
             self.note_news();
         }
+
+        // A hello can change what is open to its sender, which only a comparison shows.
         let open_before = is_hello.then(|| Vec::from_iter(self.fleets.machine.open_to(now, peer)));
         self.own().machine.handle_message(now, peer, message);
         if let Some(open_before) = open_before {
@@ -347,6 +357,7 @@ impl Protocol for Context<'_, FleetState> {
                 self.review_grants();
             }
         }
+
         self.pump();
         if is_hello && self.fleets.is_contact(peer) {
             self.emit(Change::SendCandidates(peer));
@@ -435,6 +446,7 @@ impl Context<'_, FleetState> {
     fn pump(&mut self) {
         let mut batch = Batch::new();
         while let Some(output) = self.own().machine.poll_output() {
+            // Consecutive writes form one batch, which goes before any output that follows them.
             if !matches!(output, FleetsOutput::Persist(_)) {
                 self.persist(take(&mut batch));
             }
@@ -464,6 +476,7 @@ impl Context<'_, FleetState> {
                 }
             }
         }
+
         self.persist(batch);
     }
 
@@ -482,6 +495,7 @@ impl Context<'_, FleetState> {
         if !self.fleets.machine.may_send(self.now, to, &message) {
             return;
         }
+
         for listing in message.listings_mut() {
             let record = self
                 .newest_record(listing.member)
@@ -493,6 +507,7 @@ impl Context<'_, FleetState> {
                 listing.presence.draining = Some(true);
             }
         }
+
         let is_request = match &message {
             FleetMessage::About(
                 _,
@@ -508,6 +523,7 @@ impl Context<'_, FleetState> {
             }
             _ => false,
         };
+
         let mut bytes = message.encode();
         if bytes.len() > MESSAGE_BYTES_MAX - ENVELOPE_BYTES {
             // A page of the largest memberships and records has no room for long lists of targets.
@@ -523,6 +539,7 @@ impl Context<'_, FleetState> {
             }
             bytes = message.encode();
         }
+
         if is_request {
             self.send_request(link, Message::Fleet(bytes));
         } else {

@@ -156,6 +156,7 @@ impl Context<'_, FleetState> {
             });
         }
         machine.check_tag(now, tag)?;
+
         let mut replicas = BTreeMap::new();
         let mut denial = None;
         for id in machine.ids(tag.fleet.as_ref()) {
@@ -169,6 +170,8 @@ impl Context<'_, FleetState> {
                 }
             }
         }
+
+        // A denial is the answer only if it leaves no member to call.
         replicas.extend(offering_self(self, now, tag, service.as_ref()).map(|it| (it.peer, it)));
         match denial {
             Some(failure) if replicas.is_empty() => Err(failure),
@@ -251,11 +254,15 @@ fn describe(
     has_relay: bool,
 ) -> Result<Replica, Failure> {
     let peer = membership.node_id();
+
+    // A member that is away is judged as if it were back, so that it is listed as offline rather
+    // than denied.
     let access = state.access(now, peer).on_return();
     match service {
         Some(service) => access.outgoing(service).check().map(drop)?,
         None => access.check_ping()?,
     }
+
     let record = state.newest_record(peer);
     let can_be_found = has_relay
         || state.connections.links.is_connected(peer)
@@ -273,7 +280,9 @@ fn describe(
     } else {
         ReplicaHealth::Ready
     };
-    let is_listed = |service: &Service| record.is_some_and(|it| it.services.contains(service));
+
+    let is_listed =
+        |service: &Service| record.is_some_and(|record| record.services.contains(service));
     let link = state.connections.link_for_streams(peer).map(|(link, _)| link);
     Ok(Replica {
         peer,

@@ -438,12 +438,15 @@ impl Context<'_, GossipState> {
         if self.directory.known.is_outdated(&record) {
             return;
         }
+
         self.share_memberships(&record);
         self.output(Output::Heard { record: Box::new(record.clone()), from, hops });
+
         let by_name = record.name.clone().filter(|_| !record.is_withdrawn()).map(LookupKey::Name);
         let by_id = [LookupKey::NodeId(peer), LookupKey::Address(Address::of(&peer).prefix())];
         let mut keys: Vec<LookupKey> = by_id.into_iter().chain(by_name).collect();
         keys.retain(|key| self.lookups.resolver.is_in_flight(key) && is_answer(self, key, &record));
+
         // The directory remembers a generation for longer than gossip does.
         if record.certificate().is_some()
             || self.is_related(peer)

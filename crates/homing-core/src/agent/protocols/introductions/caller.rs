@@ -80,6 +80,7 @@ fn prepare(state: &State, peer: NodeId) -> Option<(Request, Vec<LinkId>)> {
     let machine = &state.fleets.machine;
     let fleet = machine.ids(None).find(|id| machine.claims_of(peer).any(|it| it.fleet() == *id))?;
     let record = state.directory.known.valid(state.now, peer)?;
+
     let is_direct = !state.has_two_doors() && !record.direct.is_empty();
     // Statements are compared on a front link first, because one of them may be a revocation.
     if is_direct
@@ -89,10 +90,13 @@ fn prepare(state: &State, peer: NodeId) -> Option<(Request, Vec<LinkId>)> {
     {
         return None;
     }
-    let is_common = |own: &&RelayRef| record.relays.iter().any(|it| it.is_same_relay(own));
+
+    // Only a relay that both sides use can pass the request on.
+    let is_common = |own: &&RelayRef| record.relays.iter().any(|theirs| theirs.is_same_relay(own));
     let relays = state.instance.relays().iter().filter(is_common);
     let links: Vec<LinkId> =
         relays.filter_map(|relay| link_to(state, state.dialer.seed_at(relay)?.peer?)).collect();
+
     let request = Request {
         fleet,
         digest: machine.ledger(fleet)?.digest(),
@@ -232,6 +236,7 @@ impl Context<'_, IntroductionState> {
             return;
         };
         let links = links.clone();
+
         let waited = now.since(*at);
         let is_held_up = overload::is_congested(self, now, *at);
         let is_crowded = overload::spares_relay(self, now, *at);
@@ -246,6 +251,7 @@ impl Context<'_, IntroductionState> {
         let Some((request, _)) = prepare(self, host).filter(|_| is_hopeful) else {
             return self.give_up(host);
         };
+
         let pause = waited.clamp(INTRODUCTION_TIMEOUT, INTRODUCTION_RENEWAL);
         self.own().outgoing.deadlines.set(host, Some(now.after(pause)));
         // A request that is only held up will still arrive, and its copy would hold up others.

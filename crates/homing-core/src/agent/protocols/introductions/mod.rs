@@ -109,6 +109,7 @@ impl Context<'_, IntroductionState> {
         // A caller that is not declined takes that for a sign of the host's life.
         let is_hopeless = is_request && self.fleets.machine.is_silent(to);
         let onward = link_to(self, to).filter(|_| is_allowed && !is_hopeless);
+
         if is_allowed && let Step::Request(request) = &mut step {
             let known = &self.directory.known;
             request.record = known.record(from).map(|record| record.bytes().to_vec());
@@ -118,6 +119,7 @@ impl Context<'_, IntroductionState> {
                 self.send(link, Message::Records(records));
             }
         }
+
         let refusal = match step {
             Step::Request(_) => Some(Step::Declined),
             Step::Welcome(_) => Some(Step::Withdrawn),
@@ -125,7 +127,9 @@ impl Context<'_, IntroductionState> {
         };
         let bytes = IntroductionMessage::From(from, step).encode();
         // The receiver would blame this node for a message that has grown too long.
-        if let Some(onward) = onward.filter(|_| bytes.len() <= INTRODUCTION_BYTES_MAX) {
+        if let Some(onward) = onward
+            && bytes.len() <= INTRODUCTION_BYTES_MAX
+        {
             self.send(onward, Message::Introduction(bytes));
         } else if let Some(refusal) = refusal {
             self.send(link, Message::Introduction(IntroductionMessage::From(to, refusal).encode()));

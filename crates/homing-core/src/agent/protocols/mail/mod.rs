@@ -60,6 +60,7 @@ impl Part for Context<'_, MailState> {
     fn on_change(&mut self, change: &Change) {
         self.own().up.touched.note(change);
         self.review_wanted_after(change);
+
         match change {
             Change::CommandResolved { request, peer, command } => {
                 if let Command::Send { peer: reference, draft } = &**command {
@@ -123,11 +124,13 @@ impl Protocol for Context<'_, MailState> {
             return;
         }
         let Ok(mail) = wire::decode(bytes) else { return self.emit(Change::GarbageReceived(link)) };
+
         if !self.mail.up.contains(peer) {
             // The peer may have become eligible since the last tick.
             self.own().up.touch(peer);
             self.update_peers();
         }
+
         let access = self.access(self.now, peer);
         let may_use = |service| access.incoming(&built_in(service)).is_permitted();
         let (message, topic) = (may_use(Service::MESSAGE), may_use(Service::TOPIC));
@@ -136,6 +139,7 @@ impl Protocol for Context<'_, MailState> {
             self.counters().mail_refused += 1;
             return self.refuse(link, peer, &mail, Verdict::NotTrusted);
         }
+
         if let Mail::Deliver(parcels) = &mail {
             let is_message = message && parcels.iter().any(|parcel| parcel.topic.is_none());
             match self.gate_on(link, is_message.then_some(Service::MESSAGE)) {
@@ -150,6 +154,7 @@ impl Protocol for Context<'_, MailState> {
                 self.report_refusal(peer, first, Verdict::ScopeDenied);
             }
         }
+
         // What a draining holder refuses is free to follow its name again.
         let is_draining = matches!(&mail,
             Mail::Receipts(all) if all.iter().any(|receipt| receipt.draining == Some(true)));
@@ -247,6 +252,7 @@ impl Context<'_, MailState> {
 
     pub(crate) fn on_command(&mut self, command: MessageCommand) -> Outcome {
         self.check_active()?;
+
         let (now, messages) = (self.now, &mut self.own().machine);
         let done = |changed| Answer::Done { changed };
         let full = |full: LimitReached| failure(SendError::Full(full));
@@ -276,6 +282,7 @@ impl Context<'_, MailState> {
                 sent.map(Answer::Event).map_err(failure)
             }
         };
+
         self.pump();
         answer
     }
@@ -351,6 +358,7 @@ impl Context<'_, MailState> {
                 MessagesOutput::Call(peer) => self.call(peer),
             }
         }
+
         self.persist(batch);
         self.own().wakeup = self.mail.machine.next_wakeup();
         for peer in self.own().machine.take_turnover() {
