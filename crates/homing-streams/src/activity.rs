@@ -246,6 +246,8 @@ impl RunningRequest {
         if self.kind != Kind::Feed {
             return;
         }
+
+        // A server may send comments and pings for ever, so they must not hold up a drain.
         let mut lexer = Lexer::default();
         let mut is_ping = false;
         let mut has_content = false;
@@ -266,6 +268,7 @@ impl RunningRequest {
                 }
             }
         }
+
         if has_content && !is_ping {
             self.activity.fed_at.store(clock::since_boot().0, Relaxed);
         }

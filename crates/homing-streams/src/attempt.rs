@@ -94,17 +94,21 @@ impl Dialer {
             let message = format!("unexpected answer: {answer:?}");
             return Err(ApiError::new(Code::Internal, message).into());
         };
+
+        // The link may lead to a successor, while the work is still with the draining instance.
         if attempt.continues()
             && let Some(stream) =
                 Box::pin(self.open_at_predecessor(peer, &target, service, attempt)).await
         {
             return Ok(Ok(stream));
         }
+
         attempt.on_linked(clock.mono());
         // The attempt ends first, since it knows more about the cause than the transport.
         let patience = attempt.left(clock.mono()) + SILENCE_MIN;
         // A stream that the peer is holding must not be opened a second time.
         let opening = Box::pin(self.open(peer, &target, service, attempt.clone(), patience));
+
         // The opening must be polled throughout. It queues for the peer's connection, and every
         // later stream would wait while it does not take its turn.
         tokio::select! {
@@ -129,6 +133,8 @@ impl Dialer {
         let acknowledgements = || self.transport.stream_acknowledgements(target);
         let mut is_first_period = true;
         loop {
+            // Acknowledgements are counted only after a moment, because the first ones may come
+            // from a peer that has died since.
             let period = async {
                 let rest = || attempt.period(self.agent.clock.mono());
                 sleep(rest().min(IN_FLIGHT_MAX)).await;
@@ -136,6 +142,7 @@ impl Dialer {
                 sleep(rest()).await;
                 count
             };
+
             // The link may have ended since. The core dials again, and asks the relay about the
             // peer, only while a command waits.
             let relink = async {
@@ -145,6 +152,7 @@ impl Dialer {
                 Box::pin(self.ask_for_link(callee, service, attempt)).await.err()
             };
             let (count, unlinked) = join(period, relink).await;
+
             // A stuck daemon acknowledges for ever. Its link is closed in the end, which must count.
             let is_linked = unlinked.is_none();
             let is_acknowledged = || is_linked && acknowledgements() > count;
@@ -152,6 +160,8 @@ impl Dialer {
                 Some(failed) => self.of_report(callee, failed).await,
                 None => self.of_delay(callee, peer, since, is_acknowledged).await,
             };
+
+            // The next period needs signs of life of its own.
             is_first_period = false;
             since.stream_id = self.streams.next_id();
             if let Err(failed) = self.pause(failed, attempt).await {
@@ -256,6 +266,7 @@ impl Dialer {
                 || self.streams.has_opened(peer, since.stream_id),
             ..Evidence::default()
         };
+
         // A crowd of waiting calls would add its queries to the load of the core.
         if judge(&evidence).cause == Cause::Silence {
             let now = self.agent.now();
@@ -264,6 +275,7 @@ impl Dialer {
             // This comes last, because the core's answer may have taken long.
             evidence.has_acknowledged = is_acknowledged();
         }
+
         let error = match judge(&evidence).cause {
             Cause::Attestation => attesting(label),
             Cause::ShortTimeout => problem::timeout_too_short(label),

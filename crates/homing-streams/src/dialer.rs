@@ -200,6 +200,7 @@ impl Dialer {
         if let Some(tag) = tag_ref(peer)? {
             return self.connect_to_tag(&tag, service, call).await;
         }
+
         let mut earlier = None;
         let mut first_instance = None;
         loop {
@@ -208,21 +209,30 @@ impl Dialer {
                 Ok(stream) => return Ok(stream),
                 Err(failed) => failed,
             };
+
+            // Another round could deliver the first bytes twice.
             if call.may_have_arrived() {
                 return Err(if setback == Setback::Final { error } else { in_doubt(&error) });
             }
+
             call.on_failure(setback);
             let instance = self.agent.view(peer).await.and_then(|view| Some(view.record?.instance));
             let is_new = *first_instance.get_or_insert(instance) != instance && instance.is_some();
+
             // A successor that has only just come may be too busy to give any sign of life.
             let expects_successor = (is_new
                 && matches!(setback, Setback::Silent | Setback::Broken))
                 || (setback.may_be_replacement() && self.agent.expects_successor(peer).await);
+
             let Some(pause) = call.next_round(self.agent.clock.mono(), expects_successor) else {
                 // The last attempt may have had too little time to find the reason.
                 let is_vague = error.code == Code::Timeout && !is_new;
-                return Err(earlier.filter(|_| is_vague).unwrap_or(error));
+                if is_vague && let Some(earlier) = earlier {
+                    return Err(earlier);
+                }
+                return Err(error);
             };
+
             debug!(%error, "waiting for the peer's successor");
             earlier = Some(error);
             tokio::time::sleep(pause).await;

@@ -154,6 +154,7 @@ impl Reader {
             let parsed = response.parse(bytes);
             (parsed, Head { request: None, status: response.code, headers: response.headers })
         };
+
         let used = match parsed {
             Ok(Status::Complete(used)) => used,
             Ok(Status::Partial) => return None,
@@ -166,6 +167,7 @@ impl Reader {
                 return Some(bytes.len());
             }
         };
+
         match parts.on_head(&head) {
             Next::Body => self.enter(self.body_of(&head), parts),
             Next::End => parts.on_end(),

@@ -211,6 +211,7 @@ impl Stream {
         prefix: Vec<u8>,
         release: Option<oneshot::Receiver<()>>,
     ) -> Result<(), ApiError> {
+        // Until the output is complete, a close must not look like its end.
         local.reset_on_close(true);
         let kind = match &local {
             Local::Tcp(socket) => {
@@ -227,12 +228,17 @@ impl Stream {
             Local::Unix(_) => LocalKind::Pipe,
             Local::Pair { .. } => LocalKind::Process,
         };
+
         let (from, mut to) = local.halves();
         if let (LocalKind::Process, Some(release)) = (kind, release) {
             to = Box::new(UntilReleased { output: to, release });
         }
         let ended = self.transfer(kind, Cursor::new(prefix).chain(from), to).await;
+
         local.reset_on_close(ended.is_err());
+
+        // The reset would discard what the peer's program wrote before it failed, so that has to
+        // leave the socket's queue first.
         if ended.is_err()
             && self.has_peer_failed()
             && let Local::Tcp(socket) = &mut local

@@ -89,15 +89,20 @@ impl Exchange {
         call.set_request(method, target);
         call.trace(traceparent);
         let rest = call.path.as_deref().and_then(|path| Seen::of_rest(method, path, headers));
-        let (request, reading) = readings.map(|it| (it.request, it.response)).unzip();
+
+        // The gateway may have read the body already, and its reading is shared.
+        let (request, reading) =
+            readings.map(|readings| (readings.request, readings.response)).unzip();
         let framing = Framing::of(headers).filter(|_| method == "POST");
         let sent = framing.map(|framing| request.unwrap_or_default().observer(framing));
+
         if let Some(id) = headers.get(SESSION_ID) {
             source.set_session(&mut call, id.as_bytes());
         } else if sent.is_some() {
             call.session = source.announced_session(target);
         }
         let feed = headers.get(LAST_EVENT_ID).and_then(|_| Feed::resumed(source, &call));
+
         let traceparent = traceparent.map(str::to_owned);
         let origin = Origin::new(source.clone(), Some(call), Arc::default(), traceparent);
         let method = Method::from_bytes(method.as_bytes()).ok();
@@ -113,6 +118,7 @@ impl Exchange {
             unread: None,
             outcome: Some(Outcome::Failed),
         };
+
         name_rule(&mut exchange.origin, exchange.method.as_ref(), None);
         rest.iter().for_each(|seen| exchange.origin.on_rest(seen));
         exchange
@@ -143,19 +149,24 @@ impl Exchange {
 
     pub(crate) fn on_response(&mut self, status: StatusCode, headers: &HeaderMap) {
         self.unanswered_bytes = None;
+
         // The host is leaving, or does not hold the request's work.
         let is_passed_on = matches!(status.as_u16(), 421 | 503);
         if is_passed_on && headers.contains_key("homing-unprocessed") {
             self.discard();
         }
+
         let refusal = text(headers, RULE_HEADER).map(|rule| {
             let is_rate =
                 status == StatusCode::TOO_MANY_REQUESTS || headers.contains_key(RETRY_AFTER);
             (if is_rate { Code::RateLimited } else { Code::PolicyDenied }, rule)
         });
+
         self.unread = length_of(self.method.as_ref(), status, headers);
+        // A 429 counts against a replica too, because another member may have room.
         let has_failed = status.is_server_error() || status == StatusCode::TOO_MANY_REQUESTS;
         self.outcome = Some(if has_failed { Outcome::Failed } else { Outcome::Served });
+
         if let Some(call) = &mut self.origin.request {
             let is_served = !status.is_server_error();
             call.outcome = if is_served { CallOutcome::Ok } else { CallOutcome::Failed };
@@ -171,12 +182,16 @@ impl Exchange {
                 self.feed = Some(Feed::unknown(&self.origin.source));
             }
         }
+
+        // The body is parsed only if a call waits for what it says.
         let reading = self.reading.take();
         if !self.origin.pending.is_empty() {
             let framing = Framing::of(headers);
             self.received = framing.map(|framing| reading.unwrap_or_default().observer(framing));
             self.origin.pending.on_status(status, self.received.is_some());
-            if let Some((code, rule)) = refusal.filter(|_| !status.is_success()) {
+            if let Some((code, rule)) = refusal
+                && !status.is_success()
+            {
                 self.origin.pending.refuse_all(code, rule);
             }
         }

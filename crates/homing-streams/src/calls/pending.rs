@@ -203,12 +203,15 @@ impl Pending {
         self.work.on_response(seen);
         let Some(source) = self.source.get() else { return };
         let call_of_task = |task: &str| source.unfinished.take_first(source.task_key(task));
+
+        // A message with a method answers no request, but it may bring news of a task.
         if seen.method.is_some() {
             if let Some(call) = seen.state.and(seen.task.as_deref()).and_then(call_of_task) {
                 source.settle(call, seen);
             }
             return;
         }
+
         let Some((id, request)) = self.take(seen.id.as_deref()) else { return };
         let call = match request {
             Request::Handshake(error) => return on_handshake(source, error.as_deref(), seen),
@@ -227,11 +230,13 @@ impl Pending {
             request => self.call_of(request),
         };
         let Some(mut call) = call else { return };
+
         let is_last = seen.error_code.is_some() || seen.state.is_some_and(TaskState::is_final);
         if call.kind == CallKind::Task && call.status.is_some() && !is_last {
             // A2A streams a task's updates as further responses, of which the last one counts.
             let was_running = call.has_running_task;
-            call.has_running_task = seen.state.map_or(was_running, |it| it == TaskState::Working);
+            call.has_running_task =
+                seen.state.map_or(was_running, |state| state == TaskState::Working);
             call.on_answer(seen);
             let streams =
                 call.method.as_deref().and_then(Method::named).is_some_and(Method::streams);

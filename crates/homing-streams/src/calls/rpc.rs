@@ -128,16 +128,21 @@ impl Origin {
     /// Starts the record of a message.
     fn begin(&mut self, seen: &Seen) -> RunningCall {
         let kind = if seen.is_task_call() { CallKind::Task } else { CallKind::Tool };
+
+        // The request's record becomes that of its first call. Its path and rule are kept for the
+        // further calls of a batch.
         let is_first = self.request.is_some();
         let mut call = self.request.take().unwrap_or_else(|| self.source.begin(kind));
         if is_first {
             (self.path, self.rule) = (call.path.clone(), call.rule.clone());
         }
+
         // The first call keeps the request's span, which the server may have been told of.
         let is_traced = is_first && (call.parent_span_id.is_some() || seen.traceparent.is_none());
         if !is_traced {
             call.trace(seen.traceparent.as_deref().or(self.traceparent.as_deref()));
         }
+
         call.kind = kind;
         call.set_error(None);
         call.session = self.session;

@@ -186,12 +186,14 @@ impl Shared {
             }
             Vec::new()
         });
+
         let mut serving = match stream {
             Some(stream) if is_plain => {
                 return self.carry_bytes(PlainConnection { stream, local, unsent }).await;
             }
             stream => self.forward.requests.serve(stream, local, unsent),
         };
+
         let plain = tokio::select! {
             served = &mut serving => served?,
             () = self.command_gone() => {
@@ -202,6 +204,8 @@ impl Shared {
             }
         };
         drop(serving);
+
+        // A connection that turns out not to carry HTTP comes back, and is carried as bytes.
         let Some(plain) = plain else { return Ok(()) };
         self.carry_bytes(plain).await
     }
@@ -275,11 +279,15 @@ impl Connection {
         let mut call = Call::new(shared.forward.limit);
         let first = call.send_early();
         let mut preview = Preview::new(first.clone());
+
         let requests = &shared.forward.requests;
         let reads = *shared.reads.lock();
         let is_early = !shared.is_tag && reads.is_some();
         let is_plain =
             |input: &[u8]| requests.takes(reads.unwrap_or_default(), input) == Some(false);
+
+        // A drain may be waiting for the very request that this client is about to send, so the
+        // connection goes on without a stream, unless its first bytes may have gone with one.
         let mut opening = pin!(async {
             let may_skip = async {
                 requests.until_draining().await;
@@ -291,6 +299,7 @@ impl Connection {
                 true = may_skip => Ok(None),
             }
         });
+
         let opened = tokio::select! {
             biased;
             never = preview.follow(local, is_plain), if is_early => match never {},
@@ -306,6 +315,8 @@ impl Connection {
             Ok(stream) => return Some((stream, preview)),
             Err(error) => self.report.error = Some(error),
         }
+
+        // The command may try again only with a socket that still has all of its input.
         if preview.is_intact() {
             self.tell(State::Returned, Some(local.as_fd())).await;
         } else {

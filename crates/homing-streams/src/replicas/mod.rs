@@ -78,9 +78,12 @@ impl Dialer {
     ) -> Result<Arc<Lease>, ApiError> {
         let clock = self.agent.clock;
         let set = self.replica_set(tag, service);
+
         loop {
             let began = clock.mono();
             let mut attempt = call.attempt(began);
+
+            // Only a relay can say that a tag is unknown, so a long wait without one is in vain.
             while let Err(error) = self.refresh(&set, attempt.period(clock.mono())).await {
                 let is_hopeless = self.is_isolated().await
                     || (self.transport.has_lost_relays()
@@ -89,11 +92,14 @@ impl Dialer {
                 let setback = if is_slow { Setback::Busy } else { Setback::Final };
                 sleep(attempt.on_setback(clock.mono(), setback).ok_or(error)?).await;
             }
+
+            // No other member can stand in for the one that a call is tied to.
             if let Some(member) = call.owner() {
                 let lease =
                     if attempt.continues() { set.lease_holder(member) } else { set.lease(member) };
                 return lease.ok_or_else(|| explain::lost(tag, member));
             }
+
             let kept = call.preferred().and_then(|member| set.keep(member));
             if let Some(lease) = kept.or_else(|| set.choose(call.excluded())) {
                 // The other half of the time is for the member itself.

@@ -40,6 +40,7 @@ impl Dialer {
         let mut suspect: Option<Arc<Lease>> = None;
         let mut since = self.since_now();
         let mut next = Some((first, None));
+
         loop {
             if let Some((lease, place)) = next.take() {
                 let attempt = call.dial(clock.mono(), lease.peer);
@@ -47,12 +48,17 @@ impl Dialer {
                 running.push(lease);
                 since = self.since_now();
             }
+
+            // If every dial has failed, a call that is tied to one member gets that one's error.
             let Some(latest) = running.last().cloned() else {
                 return Err(match call.owner().and_then(|_| failures.pop()) {
                     Some((_, _, error)) => error,
                     None => self.with_lost_relays(explain::refusals(&set.tag, service, failures)),
                 });
             };
+
+            // An extra dial needs one of a few places, so that racing adds little load when every
+            // member is slow.
             let race_at = call.race_at(clock.mono());
             let slow = async {
                 clock.until(race_at).await;
@@ -78,6 +84,7 @@ impl Dialer {
                     continue;
                 }
             };
+
             let index = running.iter().position(|lease| lease.peer == peer);
             let lease = running.remove(index.expect("each dial has a lease"));
             let failed = match result {
@@ -91,9 +98,11 @@ impl Dialer {
                 }
                 Err(failed) => failed,
             };
+
             report(&lease, &failed);
             call.on_failure(failed.setback);
             failures.push((peer, lease.name.clone(), failed.error));
+
             // A sticky member that is only busy is waited for.
             if call.may_dial(clock.mono()) && set.sticky_member() != Some(peer) {
                 next = set.choose(&call.avoided()).map(|lease| (lease, None));

@@ -92,12 +92,15 @@ impl Dialer {
             set.state.lock().used = now;
             return set.clone();
         }
+
+        // Calls and streams hold their own references, so dropping a set does not disturb them.
         if sets.len() >= SETS_MAX {
             let oldest = sets.iter().min_by_key(|(_, set)| set.state.lock().used);
             if let Some(oldest) = oldest.map(|(key, _)| key.clone()) {
                 sets.remove(&oldest);
             }
         }
+
         let chooser = Chooser::new(self.agent.node_id);
         let state = State {
             chooser,
@@ -116,9 +119,12 @@ impl Dialer {
             reading: tokio::sync::Mutex::default(),
             aged: Arc::default(),
         });
+
+        // The task holds the set weakly, so that it ends when the set is dropped.
         let (changes, updates) = (self.replicas_changed.subscribe(), set.updated.subscribe());
         let aged = set.aged.clone();
         self.agent.spawn(self.clone().keep_current(Arc::downgrade(&set), aged, changes, updates));
+
         sets.insert(key, set.clone());
         set
     }

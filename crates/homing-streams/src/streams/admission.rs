@@ -49,11 +49,13 @@ impl Streams {
     }
 
     async fn admit(&self, incoming: IncomingStream) {
+        // Trust comes before the service, so that a stranger cannot find out which ones exist.
         let service = incoming.service.clone();
         let peer = match self.authorize(&incoming).await {
             Ok(peer) => peer,
             Err(failure) => return self.deny(incoming, failure).await,
         };
+
         let mut reserving = Box::pin(self.reserve(peer, &service));
         let reserved = if let Some(reserved) = reserving.as_mut().now_or_never() {
             reserved
@@ -72,12 +74,16 @@ impl Streams {
             }
             reserved
         };
+
+        // Count the stream before asking whether the agent drains, so that a drain either refuses
+        // it or waits for it.
         let admitting = self.admitting.clone();
         let is_late = self.refuses(&service);
         if is_late && !(incoming.continues() && self.admits_late(&service)) {
             debug!(%service, "stream refused while draining");
             return incoming.refuse_draining();
         }
+
         match reserved {
             Ok((place, _turn)) => self.accept(incoming, peer, place, is_late).await,
             Err(Refusal::NoSuchService) if self.is_restarting(&service) => {
@@ -129,12 +135,15 @@ impl Streams {
     ) {
         let service = incoming.service.clone();
         let Ok(party) = self.party(peer, &service, Direction::In).await else { return };
+
         // A promise delays a stop, which the built-in services are not worth.
         if !self.is_draining() && !service.is_reserved() {
             incoming.promise_answers();
         }
-        let handling = self.tables().listeners.get(&service).map_or_default(|it| it.handling);
+        let handling =
+            self.tables().listeners.get(&service).map_or_default(|queues| queues.handling);
         incoming.announce(handling);
+
         let is_for_tag = incoming.is_for_tag;
         let opened = tokio::time::timeout(ANSWER_TIMEOUT, incoming.accept(protocol)).await;
         let opened = match opened {
@@ -142,9 +151,11 @@ impl Streams {
             Ok(Err(error)) => return debug!(%error, "the caller left before the answer"),
             Err(_) => return debug!("the caller did not take the answer in time"),
         };
+
         self.counts.accepted.fetch_add(1, Ordering::Relaxed);
         debug!(peer = %peer.fmt_short(), %service, "stream accepted");
         debug!("waiting for the service to take the stream");
+
         let mut stream = self.register(party, &service, opened, Direction::In);
         stream.is_for_tag = is_for_tag;
         stream.watch_peer(handling);

@@ -123,6 +123,7 @@ impl Stream {
             is_writing_to_peer: AtomicBool::new(false),
             is_writing_locally: AtomicBool::new(false),
         };
+
         debug!("copying bytes");
         // The local end stays open until the outcome is recorded: a client asks for it on close.
         let sending = transfer.send(&mut from_local, &mut self.send);
@@ -136,14 +137,20 @@ impl Stream {
             ended = async { tokio::try_join!(sending, receiving) } => ended.map(|_| ()),
             never = transfer.log_silences(), if tracing::enabled!(Level::DEBUG) => match never {},
         };
+
+        // Input that was left unread is an error, even if both directions have ended in good order.
         match (ended, transfer.loss.get()) {
             (Ok(()), Some(loss)) => entry.fail(Failure::Peer, loss.clone()),
             (ended, _) => entry.end(ended),
         }
+
+        // The reset would discard what the failed program has written, so that is delivered first,
+        // unless the peer is not reading.
         let is_stalled = transfer.is_writing_to_peer.load(Ordering::Relaxed);
         if entry.ending.has_failed_locally() && !is_stalled {
             self.deliver().await;
         }
+
         entry.state().1.map_or(Ok(()), Err)
     }
 
@@ -198,6 +205,7 @@ impl Transfer<'_> {
         let mut stopped = pin!(send.stopped());
         let ends = if let LocalKind::Tcp(ends) = self.kind { ends } else { None };
         let mut upload = UploadWatch::new(ends);
+
         let stop = loop {
             // A lane keeps the memory that it is given, until the peer has read it.
             if buffer.capacity() < CHUNK_BYTES_MAX {
@@ -209,10 +217,13 @@ impl Transfer<'_> {
                 read = local.read_buf(&mut buffer) => read.map_err(|e| self.on_local_error(&e))?,
                 stop = &mut stopped => break stop,
             };
+
+            // A cancelled upload or truncated output must not reach the peer as a clean end.
             let is_cancelled = upload.finds_closed(read) && self.entry.has_upload();
             if is_cancelled || (read == 0 && !self.is_end_genuine()) {
                 return Err(gone());
             }
+
             if read == 0 {
                 debug!("the local program has ended its output");
                 if !self.entry.incoming {
@@ -224,6 +235,8 @@ impl Transfer<'_> {
                 self.entry.ending.is_finished.store(true, Ordering::Relaxed);
                 break stopped.await;
             }
+
+            // The call log must see a request before the peer can have answered it.
             self.entry.watch_sent(&buffer);
             self.is_writing_to_peer.store(true, Ordering::Relaxed);
             let written = self.switch.write_block(send, &mut buffer).await;
@@ -235,6 +248,7 @@ impl Transfer<'_> {
                 Err(error) => return Err(self.connection_error(&error)),
             }
         };
+
         self.sent.notify_one();
         match stop.map_err(|e| self.connection_error(&e))? {
             None => return Ok(()),
@@ -247,6 +261,7 @@ impl Transfer<'_> {
                 }
             }
         }
+
         // Keep reading: a program that is blocked writing would never read the peer's response.
         buffer.resize(CHUNK_BYTES_MAX, 0);
         loop {
@@ -272,6 +287,7 @@ impl Transfer<'_> {
         let mut buffer = vec![0; CHUNK_BYTES_FIRST];
         let (mut unread, mut half_closed) = (0, false);
         let mut probe = pin!(sleep(PROBE_PERIOD));
+
         while unread <= UNREAD_BYTES_MAX {
             let reading = poll_fn(|cx| {
                 self.switch
@@ -290,6 +306,7 @@ impl Transfer<'_> {
                     if self.is_closed(&mut local)? { break } else { continue }
                 }
             };
+
             let bytes = match &received {
                 Received::Quic(count) => &buffer[..*count],
                 Received::Lane(bytes) => &bytes[..],
@@ -303,11 +320,13 @@ impl Transfer<'_> {
                 }
                 return Ok(());
             }
+
             self.entry.on_received(bytes.len());
             if self.entry.ending.has_failed_locally() {
                 self.discard(bytes)?;
                 continue;
             }
+
             self.entry.watch_received(bytes);
             self.is_writing_locally.store(true, Ordering::Relaxed);
             let written = local.write_all(bytes).await;
@@ -320,10 +339,12 @@ impl Transfer<'_> {
                     self.discard(bytes)?;
                 }
             }
+
             if matches!(received, Received::Quic(CHUNK_BYTES_FIRST)) {
                 buffer.resize(CHUNK_BYTES_MAX, 0);
             }
         }
+
         if unread > 0 {
             // The stream fails as if by its peer below, although the local program has closed it.
             self.entry.dismiss_if_answered();

@@ -136,16 +136,21 @@ impl Stream {
         let has_answered = entry.incoming && entry.sent.load(Ordering::Relaxed) > 0;
         // A stream with an outcome was carried, which includes this wait.
         let is_due = has_answered && entry.end.lock().is_none();
-        let streams = self.open.streams.upgrade();
-        let Some(streams) = streams.filter(|_| is_due) else { return };
+        if !is_due {
+            return;
+        }
+        let Some(streams) = self.open.streams.upgrade() else { return };
+        // This runs when the stream is dropped, which may happen where no task can be spawned.
         if tokio::runtime::Handle::try_current().is_err() {
             return;
         }
+
         self.send.finish().ok();
         let (id, connection) = (entry.id, self.connection.clone());
         let is_recent = !entry.activity.until_quiet().is_zero();
         let load = Load { running: usize::from(is_recent), closing: usize::from(!is_recent) };
         streams.tables().undelivered.insert(id, StreamLoad::of(entry, load));
+
         let (switch, stopped) = (self.switch.clone(), self.send.stopped());
         task::spawn(async move {
             let mut delivered = std::pin::pin!(async {

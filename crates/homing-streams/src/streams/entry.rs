@@ -85,7 +85,10 @@ impl Entry {
     ) -> Self {
         let (incoming, is_recorded) =
             (calls.direction == Direction::In, is_recorded(&calls.service));
+
+        // Only a caller's bytes are tapped. A host reports the requests that it has parsed itself.
         let tap = if is_recorded && !incoming { Tap::Waiting(calls.clone()) } else { Tap::Off };
+
         Self {
             id,
             peer: calls.peer,
@@ -199,8 +202,10 @@ impl Entry {
             return;
         }
         let Some(mut call) = self.record.lock().take() else { return };
+
         (call.received_bytes, call.sent_bytes) = self.bytes();
         call.route = self.calls.route();
+
         // A service's own refusal stands, however the stream has ended after it.
         let error = if call.error.is_none() { self.recorded_error() } else { None };
         // Each request that has lost its access has a record, and an idle connection is no call.
@@ -209,11 +214,13 @@ impl Entry {
         let is_excused = has_requests && self.is_withdrawn.load(Ordering::Acquire);
         let error = if is_excused { None } else { error };
         error.into_iter().for_each(|code| call.fail(code));
+
         if error.is_some() && call.outcome == CallOutcome::Denied {
             // The rule that allowed the stream is not the one that has ended it.
             let permit = self.calls.permit();
             call.rule = (!permit.is_open()).then(|| permit.for_stream().rule.clone());
         }
+
         call.requests = Some(counts.begun.load(Ordering::Relaxed)).filter(|count| *count > 0);
         // If nothing on it was served, its record would only contradict or repeat the others.
         let is_unserved = call.requests == Some(counts.unserved.load(Ordering::Relaxed));

@@ -67,11 +67,13 @@ impl Stream {
         if sent == 0 {
             return;
         }
+
         let is_finished = entry.ending.is_finished.load(Relaxed);
         let connection = self.connection();
         let id = self.send.id().into();
         let stopped = self.send.stopped();
         let position = AtomicU64::new(0);
+
         let receipt = async {
             if !is_finished {
                 tokio::select! {
@@ -84,6 +86,7 @@ impl Stream {
                 receipts::request(&connection, id, 0, &position).await;
             }
         };
+
         let stalled = async {
             let mut linger = Linger::start();
             while !linger.is_over(position.load(Relaxed), entry.received.load(Relaxed)) {
@@ -91,11 +94,14 @@ impl Stream {
             }
         };
         let severed = self.severed();
+
+        // Keep reading: a peer's program that is blocked writing would never read our last bytes.
         let discarding = async {
             let mut buffer = vec![0; DISCARD_BYTES];
             while let Ok(1..) = self.read(&mut buffer).await {}
             std::future::pending::<()>().await;
         };
+
         tokio::select! {
             biased;
             () = severed => {}

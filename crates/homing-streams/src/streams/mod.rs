@@ -321,12 +321,16 @@ impl Streams {
         let peer = party.peer;
         let span = spans::stream(&connection, &send, || Some(peer), service);
         let calls = self.source(party, service, direction, Some(&connection), span);
+
         let id = self.next_id.fetch_add(1, Ordering::Relaxed);
         let endpoint = InstanceId(*connection.remote_id().as_bytes());
         let switch = Arc::default();
         let resumed = self.resumed.clone();
         let entry = Entry::new(id, endpoint, protocol, calls, Arc::downgrade(&switch), resumed);
         let entry = Arc::new(entry);
+
+        // The entry is listed and checked under one lock, so that a change of the grant either
+        // finds it in the table or is seen here.
         let mut tables = self.tables();
         let ledger = tables.ledger(service, entry.incoming);
         entry.calls.work.get_or_init(|| StreamWork {
@@ -339,6 +343,7 @@ impl Streams {
         if tables.peers.insert(entry.clone()) {
             self.peers_changed.notify_one();
         }
+
         // The grant may have changed since the stream was authorised.
         if tables.scopes.get(&peer).is_some_and(|scope| is_outside(&entry, peer, scope)) {
             entry.withdraw(ResetCause::Withdrawn, problem::scope_narrowed(peer, &entry.service));
@@ -348,9 +353,12 @@ impl Streams {
             self.recheck_evidence(entry.clone());
         }
         drop(tables);
+
         let reader: Weak<Entry> = Arc::downgrade(&entry);
-        let receipts =
-            self.receipts.get().map(|it| it.register(&connection, send.id().into(), reader));
+        let receipts = self
+            .receipts
+            .get()
+            .map(|receipts| receipts.register(&connection, send.id().into(), reader));
         let open = OpenStream { entry, streams: self.me.clone(), _receipts: receipts };
         let lease = Opaque::new(Mutex::default());
         Stream { send, recv, open, connection, switch, is_for_tag: false, lease }

@@ -24,6 +24,7 @@ impl Stream {
         if entry.service.is_for_all_trusted() {
             return Some(self);
         }
+
         if let Some((cause, error)) = entry.calls.objection_to_bytes() {
             let (peer, service) = (entry.peer.fmt_short(), &entry.service);
             if cause == ResetCause::Filtered {
@@ -34,6 +35,8 @@ impl Stream {
             entry.reset(cause, error);
             return None;
         }
+
+        // The permit may get a filter while the stream is open.
         let (filtered, dropped) = (entry.calls.clone().filtered(), self.dropped());
         let entry = Arc::downgrade(entry);
         task::spawn(async move {
@@ -44,6 +47,7 @@ impl Stream {
                 () = dropped => {}
             }
         });
+
         Some(self)
     }
 }

@@ -93,19 +93,23 @@ impl Streams {
             }
             MessageEvent::Offered { .. } => return,
         };
+
         let name = if summary.is_event { Service::TOPIC } else { Service::MESSAGE };
         let service: Service = name.parse().expect("built-in services have valid names");
         let mut call = self.begin_record(direction, CallKind::Message, &service);
+
         // An event goes from the owner of the service to the one who uses it.
         let is_ours = (direction == Direction::In) != summary.is_event;
         let side = if is_ours { Direction::In } else { Direction::Out };
         Party::read(agent, now, peer, &service, side).describe(&mut call);
+
         if direction == Direction::In {
             call.received_bytes = summary.bytes;
         } else {
             call.sent_bytes = summary.bytes;
             call.backdate(now.wall.since(summary.created));
         }
+
         if let Some(error) = error {
             let is_denial = [Verdict::NotTrusted, Verdict::ScopeDenied].map(Verdict::label);
             let is_denial = is_denial.contains(&error);

@@ -208,13 +208,16 @@ impl Tables {
         let mut explained = BTreeMap::<u64, Explained>::new();
         for ((service, incoming), ledger) in &self.ledgers {
             let is_due = |stream: u64| *incoming || stream < outgoing_end;
-            let is_optional =
-                |stream: u64| self.open.get(&stream).is_some_and(|it| it.activity.is_optional());
+            let is_optional = |stream: u64| {
+                self.open.get(&stream).is_some_and(|entry| entry.activity.is_optional())
+            };
             // Removing a service has already cut its tasks off.
             let is_offered = !incoming || self.listeners.contains_key(service);
+
             let ledger = ledger.lock();
             let delivering = ledger.delivering(now);
             survey.closing += delivering.filter(|id| is_due(*id) && !is_optional(*id)).count();
+
             for item in ledger.unfinished(now) {
                 let stream = item.channel.stream;
                 let counts = if item.is_on_channel { !is_optional(stream) } else { is_offered };
@@ -229,6 +232,7 @@ impl Tables {
                 survey.add_item(&item, service, *incoming);
             }
         }
+
         explained
     }
 }

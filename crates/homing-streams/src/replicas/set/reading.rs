@@ -92,6 +92,7 @@ impl Dialer {
     async fn read_replicas(&self, set: &ReplicaSet, timeout: Duration) -> Result<(), ApiError> {
         let asked = set.clock.mono();
         let _turn = set.reading.lock().await;
+
         let now = self.agent.now();
         let last = {
             let state = set.state.lock();
@@ -103,6 +104,8 @@ impl Dialer {
             }
             last.map(|last| (last.version, last.listed))
         };
+
+        // Subscribe before the query, so that a change during it marks this reading as outdated.
         let changes = self.replicas_changed.subscribe();
         let tag = set.tag.clone();
         let service = set.service.clone();
@@ -111,6 +114,7 @@ impl Dialer {
             .agent
             .query(move |agent| agent.replica_changes(now, &tag, service.as_ref(), since));
         let Changes { version, members } = query.await?;
+
         // Only the command can say why no member is left.
         let (members, listed) = match members.filter(|it| set.keeps_a_member(it)).zip(last) {
             Some((changed, (_, listed))) => (Members::Changed(changed), listed),
@@ -140,8 +144,12 @@ impl Dialer {
         members: Members,
         reading: Reading,
     ) -> Result<(), ApiError> {
-        let links: Vec<(NodeId, LinkId)> =
-            members.replicas().into_iter().filter_map(|r| Some((r.peer, r.link?))).collect();
+        let links: Vec<(NodeId, LinkId)> = members
+            .replicas()
+            .into_iter()
+            .filter_map(|replica| Some((replica.peer, replica.link?)))
+            .collect();
+
         let now = self.agent.now();
         let linked = links.clone();
         let tag = set.tag.clone();
@@ -151,11 +159,13 @@ impl Dialer {
             (instances.collect::<Vec<_>>(), agent.is_listing(&tag))
         });
         let (instances, is_partial) = query.await?;
+
         let paths = links.into_iter().filter_map(|(peer, link)| {
             let view = self.transport.path(link)?;
             Some((peer, Path { relayed: matches!(view.via, Via::Relay(_)), rtt: view.rtt }))
         });
         let paths: Vec<_> = paths.collect();
+
         let mut state = set.state.lock();
         let has_changed = state.update(now.mono, members, is_partial);
         state.instances.extend(instances);
@@ -183,11 +193,13 @@ impl State {
 
     /// Applies a reading, and returns whether a member has changed.
     fn update(&mut self, now: Mono, members: Members, is_partial: bool) -> bool {
+        // A member may leave the list when it stops, and calls must still expect its successor.
         for replica in members.replicas() {
             if replica.health == ReplicaHealth::Draining {
                 self.drained = Some((replica.peer, now));
             }
         }
+
         let changed = match members {
             Members::All(all) => {
                 self.instances.clear();
@@ -201,6 +213,7 @@ impl State {
                 self.chooser.update(changed)
             }
         };
+
         for peer in &changed {
             self.wake(*peer);
         }
@@ -209,6 +222,7 @@ impl State {
                 watchers.send_replace(());
             }
         }
+
         !changed.is_empty()
     }
 }
