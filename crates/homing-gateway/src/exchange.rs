@@ -192,6 +192,7 @@ impl<'a> Exchange<'a> {
             request.body_mut().record = host.record(&self.head, readings);
         }
         let record = request.body().record.clone();
+
         // A safe request can afford to wait for the stream to break, since it is then repeated.
         let is_urgent = !self.is_safe() && connection.idle > BACK_TO_BACK;
         let response = {
@@ -204,9 +205,12 @@ impl<'a> Exchange<'a> {
             }
             sent.map_err(|cause| Failure::of_http(self.target, &cause))?
         };
+
+        // Only the first request on a stream asks for a farewell.
         if !self.was_kept {
             note_farewell(connection, &response);
         }
+
         if let Some(record) = &record {
             record.on_response(response.status(), response.headers());
             if response.body().is_end_stream() {
@@ -267,18 +271,23 @@ impl<'a> Exchange<'a> {
         let error = answer.as_ref().err().map(|failure| &failure.error);
         debug!(?fate, ?error, was_kept, "an attempt failed");
         self.response_reading = None;
+
         let silent = self.replica.take();
         let replica = answer.as_ref().map_or(&silent, |answer| &answer.replica);
         let is_response = answer.is_ok();
         if let Some(replica) = replica {
+            // A body that the client has broken off says nothing against the member.
             if matches!(fate, Fate::Down | Fate::Broken | Fate::Cut) && !self.body.has_failed() {
                 replica.on_failure();
             }
+
+            // Members with the same rules for this agent would give the same answer.
             if is_response && self.call.owner().is_none() {
                 let alike = replica.alike().await;
                 self.call.exclude(&alike);
             }
         }
+
         let member = replica.as_ref().map(|replica| replica.member());
         let is_idempotent = self.head.method.is_idempotent();
         match self.call.on_loss(Loss { fate, member, was_kept, is_idempotent }) {

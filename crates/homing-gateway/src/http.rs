@@ -124,12 +124,14 @@ async fn proxy(
         return Err(ApiError::new(Code::Usage, "the proxy only accepts http:// and ws:// URLs")
             .hint("use CONNECT for HTTPS and other protocols"));
     }
+
     let port = authority.port_u16().unwrap_or(80);
     let destination =
         Destination::resolve(authority.host(), port, |name| gateway.mesh.is_fleet(name))?;
     let mesh_only = mesh_only(gateway, request.headers());
     let host = without_user(authority);
     let path = request.uri().path_and_query().map(unshared::path);
+
     match destination {
         Destination::Mesh(target) => {
             guard::proxied_to_peer(request.headers(), authority.host(), port)?;
@@ -140,12 +142,14 @@ async fn proxy(
         Destination::External { host, .. } if mesh_only => Err(tunnel::blocked_host(&host)),
         Destination::External { host: name, port } => {
             let external = ExternalHost::new(gateway, homing_http::Scheme::Http, &name, port)?;
+
             let version = request.version();
             *request.uri_mut() = url(&host, path)?;
             let upgrade = headers::of_request(request.headers_mut());
             let near = upgrade.map(|_| hyper::upgrade::on(&mut *request));
             request.headers_mut().insert(HOST, header(&host)?);
             *request.version_mut() = Version::HTTP_11;
+
             let response = Box::pin(external.send(gateway, *request)).await?;
             relay_response(
                 gateway,

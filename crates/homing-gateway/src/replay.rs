@@ -180,12 +180,17 @@ impl Source {
                 return Poll::Ready(None);
             }
         };
+
+        // The body is dropped at once, so that its memory does not wait for the response.
         if frame.is_trailers() || body.is_end_stream() {
             self.body = None;
         }
+
         if let Some((observer, data)) = self.observer.as_mut().zip(frame.data_ref()) {
             observer.push(data, drop);
         }
+
+        // A copy with a gap can never be sent again, so it is freed.
         let bytes = frame.data_ref().map_or(0, Bytes::len);
         self.has_gap |= self.is_full() || bytes > self.kept_bytes_max;
         if self.has_gap {
@@ -199,6 +204,7 @@ impl Source {
                 _ => copy(&frame),
             });
         }
+
         Poll::Ready(Some(frame))
     }
 }

@@ -67,8 +67,12 @@ pub async fn splice(near: Box<dyn MeshStream>, first: Vec<u8>, far: Box<dyn Mesh
 /// Delivers the rest of a failed end's output, and resets both ends.
 async fn reset(mut failed: End, mut other: End) {
     debug!(error = ?failed.error, "a tunnel failed");
+
+    // This only marks the ends, which are reset when they are dropped. So no return below can look
+    // like a clean close.
     failed.stream.abort();
     other.stream.abort();
+
     let mut linger = Linger::start();
     let is_drained = |failed: &End, other: &End| failed.is_over() || other.error.is_some();
     while !is_drained(&failed, &other) {
@@ -81,6 +85,8 @@ async fn reset(mut failed: End, mut other: End) {
             () = copy_until(&mut failed, &mut other, is_drained) => {}
         }
     }
+
+    // The reset would discard what the other end has yet to receive.
     let cut_off = async move {
         while failed.stream.has_last_bytes() {
             linger.tick().await;
@@ -143,6 +149,8 @@ impl End {
                 self.has_cancelled = read.is_ready()
                     && self.upload.finds_closed(self.unsent.len())
                     && to.stream.has_upload();
+
+                // What has been written must not stay in a buffer while this end has nothing more.
                 if (read.is_pending() || self.is_over())
                     && to.error.is_none()
                     && let Poll::Ready(Err(error)) = Pin::new(&mut to.stream).poll_flush(cx)
@@ -158,6 +166,7 @@ impl End {
                 self.passed += count as u64;
             }
         }
+
         Poll::Ready(())
     }
 

@@ -131,6 +131,8 @@ impl Target {
     /// Parses the labels before [`ZONE`].
     fn of_labels(labels: &str, port: u16) -> Result<Self, ApiError> {
         let parts: Vec<&str> = labels.split('.').collect();
+
+        // The arms with a fixed last label must come before the one that takes it for a fleet.
         let (peer, service) = match parts[..] {
             [name] => (name.parse()?, service_of_port(port)),
             [service, name] => (name.parse()?, self::service(service)?),
@@ -154,6 +156,7 @@ impl Target {
                 .hint(format!("NAME.{ZONE} or SERVICE.NAME.{ZONE}")));
             }
         };
+
         Ok(Self { peer, service })
     }
 }

@@ -108,16 +108,19 @@ impl Upstream {
             }
             None => Box::pin(self.send_early(&key, exchange)).await?,
         };
+
         let fate = fate_of(&response, &exchange.head.method);
         if fate == Some(Fate::Unread) {
             return Err(Failure::unread(target));
         }
+
         let holder = connection.host.as_ref().map(|host| host.holder());
         // A daemon that has not read a body may be about to close the stream.
         let is_reusable = fate.is_none() || exchange.body.is_empty();
         if is_reusable && !exchange.is_aside {
             self.kept.put(key, connection);
         }
+
         if let Some(replica) = &exchange.replica {
             if fate == Some(Fate::Down) {
                 return Err(Failure::target_down(target));
@@ -127,6 +130,7 @@ impl Upstream {
                 tie.on_answer(&exchange.call, replica.member());
             }
         }
+
         Ok(exchange.on_response(response, fate, holder))
     }
 
@@ -144,16 +148,20 @@ impl Upstream {
             let chosen = self.mesh.choose(target, &mut exchange.call).await;
             exchange.replica = Some(chosen.map_err(Failure::no_stream)?);
         }
+
+        // A kept stream would lead to the host that takes new work, and not to this request's.
         if exchange.is_aside {
             let (key, connection) = Box::pin(self.open(exchange)).await?;
             return Ok((key, Some(connection)));
         }
+
         let key = exchange.key();
         let is_safe = exchange.is_safe();
         let mut turn = None;
         if exchange.call.may_reuse() {
             let mut kept = self.kept.take(&key, is_safe).await;
             if kept.is_none() && key.http2 {
+                // One HTTP/2 connection serves many requests, so wait for one that is being opened.
                 turn = self.kept.turn(&key).await;
                 kept = self.kept.take(&key, is_safe).await;
             }
@@ -162,10 +170,12 @@ impl Upstream {
                 return Ok((key, kept));
             }
         }
+
         // A tunnel has opened its first stream already.
         if self.tie.is_none() && exchange.may_go_early() {
             return Ok((key, None));
         }
+
         let (key, connection) = Box::pin(self.open(exchange)).await?;
         drop(turn);
         Ok((key, Some(connection)))
@@ -174,9 +184,11 @@ impl Upstream {
     async fn open(&self, exchange: &mut Exchange<'_>) -> Result<(Key, Connection), Failure> {
         let target = exchange.target;
         let peer = exchange.key().peer();
-        let first = match self.tie.as_ref().filter(|_| !exchange.is_aside) {
-            Some(tie) => tie.take_first(&*self.mesh, &peer, &exchange.call).await,
-            None => None,
+        let first = match &self.tie {
+            Some(tie) if !exchange.is_aside => {
+                tie.take_first(&*self.mesh, &peer, &exchange.call).await
+            }
+            _ => None,
         };
         let opened = match (first, &mut exchange.replica) {
             (Some(first), _) => Ok(first),
@@ -184,16 +196,21 @@ impl Upstream {
             (None, None) => self.mesh.open(target, &mut exchange.call).await,
         };
         let stream = opened.map_err(Failure::no_stream)?;
+
         // Another member may have stood in.
         let key = exchange.key();
         let host = stream.on_pooled();
         let opened = Connection::over(Box::new(stream), key.http2).await;
         let mut connection = opened.map_err(|cause| Failure::of_http(target, &cause))?;
         connection.host = host;
+
+        // Other requests must not get this host, so its stream stays out of the pool.
         if exchange.is_aside {
             return Ok((key, connection));
         }
+
         self.kept.on_opened(&key, connection.host.as_ref());
+        // An HTTP/2 connection is shared at once, since other requests may be waiting for it.
         if let Some(shared) = connection.share() {
             self.kept.put(key.clone(), shared);
         }
@@ -211,6 +228,7 @@ impl Upstream {
         let (early, place) = EarlyStream::new(&mut exchange.call);
         let mut connection = Connection::over(Box::new(early), false).await.map_err(lost)?;
         let request = exchange.request(&connection)?;
+
         let call = &mut exchange.call;
         let opening = async {
             let opened = self.mesh.open(target, call).await;
@@ -219,6 +237,7 @@ impl Upstream {
                 Err(error) if call.may_have_arrived() => return Err(Failure::in_doubt(error)),
                 Err(error) => return Err(Failure::no_stream(error)),
             };
+
             debug!(was_kept = false, "waiting for the host's response");
             let host = stream.on_pooled();
             self.kept.on_opened(key, host.as_ref());
@@ -227,8 +246,12 @@ impl Upstream {
             }
             Ok(host)
         };
+
+        // Both run together, so that the request can leave with the stream's header and save a
+        // round trip.
         let sending = async { connection.send(request, Form::Origin).await.map_err(lost) };
         let (response, host) = tokio::try_join!(sending, opening)?;
+
         connection.host = host;
         note_farewell(&mut connection, &response);
         Ok((response.map(Received::unrecorded), connection))

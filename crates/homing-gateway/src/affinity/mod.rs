@@ -42,26 +42,33 @@ pub(crate) async fn send(
     let owners =
         conversation.session.as_ref().map_or_else(|| service.clone(), |id| service.within(id));
     let mut session = conversation.session.as_ref().and_then(|_| owners.session());
+
     let mut sent = match &session {
         Some(session) => {
             Box::pin(sessions::send(upstream, session, exchange, &conversation, &owners)).await
         }
         None => search::send(upstream, exchange, &conversation, &owners).await,
     };
+
     conversation.on_sent(exchange, &service);
     if let Ok(answer) = &mut sent {
         session = sessions::on_answer(upstream, session, exchange, &conversation, &service, answer);
         answer.response.headers_mut().remove(RUN);
     }
+
+    // On a bare 502, some MCP clients end their session, so they get an error in JSON-RPC.
     let is_mcp = |exchange: &Exchange<'_>| conversation.is_mcp(&exchange.head.headers);
     if errors::is_in_doubt(&sent) && is_mcp(exchange) && !conversation.request_ids().is_empty() {
         return Ok(Box::pin(errors::response(sent, exchange, &conversation)).await);
     }
     let mut answer = sent.map_err(|failure| failure.error)?;
+
+    // A stream of events is followed, so that it can be carried across a break.
     if answer.has_events() && is_mcp(exchange) {
         let client = Client::new(upstream, exchange, owners, session);
         return Ok(client.respond(answer, exchange, &conversation));
     }
+
     let watcher = watcher(&mut answer, &exchange.head.method, &conversation, owners);
     let mut response = answer.into_response(&exchange.head.method);
     response.body_mut().watcher = watcher.map(Box::new);

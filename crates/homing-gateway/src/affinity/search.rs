@@ -26,10 +26,12 @@ pub(super) async fn send(
     let continues = conversation.continues() || (conversation.session.is_some() && resumes_or_ends);
     let aim_at =
         |place: Place| if continues { Aim::Holder(place) } else { Aim::Member(place.member) };
+
     // By name, there is nobody to choose from for new work.
     if !exchange.is_to_tag() && !continues {
         return upstream.send(exchange, Aim::Any).await;
     }
+
     let endpoint = owners.endpoint(owners.endpoint_key(head.uri.path(), head.uri.query()));
     let endpoint = endpoint.filter(|_| head.method == Method::POST);
     let known = |handle: &Handle| owners.owner(handle);
@@ -51,6 +53,7 @@ pub(super) async fn send(
             return sent;
         }
     }
+
     // Any server can say in the client's own dialect that it does not know the work.
     upstream.send(exchange, Aim::Any).await
 }
@@ -67,17 +70,22 @@ async fn ask_members(
     if !conversation.names_work() {
         return None;
     }
+
     let mut members = upstream.mesh.members(exchange.target).await;
     // A program behind a raw stream ignores `IF_HELD` and takes whatever it is offered, so the same
     // member must not always come first.
     members.sort_by_cached_key(|member| owners.key((member, &conversation.handles)));
+
+    // A client may have just made up a context, so that is not worth asking every member.
     if !has_session && !conversation.continues() {
         members.truncate(CONTEXT_ASKS_MAX);
     }
+
     for member in members {
         exchange.head.headers.insert(IF_HELD, HeaderValue::from_static("1"));
         let sent = upstream.send(exchange, aim_at(Place { member, endpoint: None })).await;
         exchange.head.headers.remove(IF_HELD);
+
         let is_unknown = sent.as_ref().is_ok_and(|answer| match answer.response.status() {
             StatusCode::MISDIRECTED_REQUEST => answer.fate.is_some(),
             // This is how an MCP server behind a raw stream says so.

@@ -40,6 +40,7 @@ impl RunningCalls {
         if self.is_mended && self.awaited.is_empty() {
             return None;
         }
+
         loop {
             let error = match self.source.next().await {
                 Ok(Some(event)) => {
@@ -53,12 +54,18 @@ impl RunningCalls {
                 Ok(None) => BodyError::Truncated,
                 Err(error) => error,
             };
+
             if let Some(session) = &self.client.session {
                 session.state.lock().moves.handle_break(self.source.leg);
             }
+
+            // Only a waiting call needs mending, and nothing can follow half an event.
             if self.awaited.is_empty() || self.source.is_torn() {
                 return Some(Err(error));
             }
+
+            // The server may have run the calls, so they are never sent again. Either their stream
+            // is resumed, or each gets an error.
             self.is_mended = true;
             let resumed =
                 Box::pin(resume(&self.client, self.source.leg, self.source.last_id.take()));

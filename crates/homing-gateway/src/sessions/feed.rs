@@ -75,9 +75,12 @@ impl Feed {
         let session = self.client.session.as_deref();
         let mut former = JoinSet::new();
         let mut is_acknowledged = false;
+
         loop {
             let opened = Instant::now();
             let Source { leg, place, .. } = source;
+
+            // Each new server acknowledges the subscription, but the client expects that only once.
             let is_news = |seen: &Seen| {
                 !is_acknowledgement(seen) || !std::mem::replace(&mut is_acknowledged, true)
             };
@@ -85,12 +88,16 @@ impl Feed {
                 end = pass_on(&mut source, &self.output, is_news) => Some(end),
                 () = self.superseded(leg, place) => None,
             };
+
+            // Nothing can follow half an event.
             if source.is_torn() {
                 return Err(BodyError::Truncated);
             }
+
             let last_id = source.last_id.take();
             match end {
                 None => {
+                    // The former server may still have events for its running work.
                     while former.try_join_next().is_some() {}
                     former.spawn(finish(source, self.output.clone(), session.is_some()));
                 }
@@ -109,6 +116,7 @@ impl Feed {
                     Box::pin(self.await_return(leg)).await;
                 }
             }
+
             source = Box::pin(self.reopen(leg, last_id)).await.ok_or(BodyError::Truncated)?;
             if session.is_none() {
                 former.abort_all();

@@ -83,6 +83,8 @@ pub(crate) fn on_answer(
 ) -> Option<Arc<Session>> {
     let is_success = answer.response.status().is_success();
     let begins = is_success && conversation.messages.iter().any(|seen| Handshake::begins(seen));
+
+    // The client keeps the ID that it has, whatever the present server calls the session.
     let session = match known.filter(|_| !begins) {
         Some(session) => {
             if let Some(id) = answer.response.headers_mut().get_mut(SESSION_ID) {
@@ -95,6 +97,7 @@ pub(crate) fn on_answer(
         }
         None => return None,
     };
+
     // A session whose handshake is unknown cannot move.
     if is_success
         && upstream.moves_sessions
@@ -105,6 +108,7 @@ pub(crate) fn on_answer(
             state.moves.handshake.note(seen, &text);
         }
     }
+
     Some(session)
 }
 
@@ -116,10 +120,12 @@ fn open(
 ) -> Option<Arc<Session>> {
     let place = answer.place?;
     let headers = answer.response.headers_mut();
+    // The ID is kept for long, and must not hold on to hyper's read buffer.
     if headers.contains_key(SESSION_ID) {
         unshared::values(headers);
     }
     let own_id = headers.get(SESSION_ID).or(conversation.session.as_ref())?.clone();
+
     // Servers that count their sessions issue the same IDs, which clients must not share.
     let is_taken = |id: &HeaderValue| {
         let other = service.within(id).session().map(|other| other.current());
@@ -132,6 +138,7 @@ fn open(
         id = format!("{}-homing-{count}", own_id.to_str().ok()?).try_into().ok()?;
         headers.insert(SESSION_ID, id.clone());
     }
+
     let run = headers.get(RUN).cloned();
     let leg = Leg { number: 0, place, id: Some(own_id), run, since: Instant::now() };
     let session = Arc::new(Session {
@@ -140,6 +147,7 @@ fn open(
         moved: watch::Sender::default(),
         feed: watch::Sender::default(),
     });
+
     answer.leg = 0;
     service.within(&id).set_session(Some(session.clone()));
     Some(session)

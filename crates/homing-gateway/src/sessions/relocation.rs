@@ -54,6 +54,8 @@ impl<'a> Relocation<'a> {
         stale: &Leg,
         cause: Cause,
     ) -> Result<(), Obstacle> {
+        // Requests share one move. One that has waited here takes the result of a move that has
+        // succeeded meanwhile, or that began after it had asked and has failed.
         let asked = Instant::now();
         let mut failed = session.moving.lock().await;
         if session.current().since != stale.since {
@@ -62,6 +64,7 @@ impl<'a> Relocation<'a> {
         if let Some((_, failure)) = failed.as_ref().filter(|(began, _)| *began > asked) {
             return Err(Box::new(Err(Failure::clone(failure))));
         }
+
         debug!(?cause, "waiting for a server that takes the session");
         let began = Instant::now();
         let steps = session.state.lock().moves.handshake.steps().to_vec();
@@ -74,14 +77,17 @@ impl<'a> Relocation<'a> {
             *failure = Failure::no_stream(failure.error.clone());
             *failed = Some((began, Box::new(failure.clone())));
         }
+
         let leg = Leg { since: Instant::now(), ..found? };
         debug!(peer = leg.place.member.fmt_short(), leg = leg.number, "the session goes on");
+        // The client may have deleted the session during the move, and then the new leg is ended.
         let mut state = session.state.lock();
         let surplus = if state.is_deleted { Some(leg) } else { state.on_moved(&leg) };
         drop(state);
         if let Some(leg) = surplus {
             tell(self.upstream, &self.request(Method::DELETE, ""), Bytes::new(), &leg);
         }
+
         session.moved.send_replace(());
         Ok(())
     }
@@ -97,6 +103,8 @@ impl<'a> Relocation<'a> {
             member = chosen.map_err(|error| Box::new(Err(Failure::no_stream(error))))?.member();
         }
         let mut aim = if is_to_tag { Aim::Member(member) } else { Aim::Any };
+
+        // The server still has the session if only its daemon or the network has failed.
         if member == stale.place.member {
             match self.ping(stale, aim).await {
                 Ok(answer) if answer.response.status().is_success() => {
@@ -107,6 +115,7 @@ impl<'a> Relocation<'a> {
                 sent => return Err(Box::new(sent)),
             }
         }
+
         for _ in 1..MOVES_MAX {
             match self.replay(stale.number + 1, aim, steps).await {
                 Err(sent) if is_outage(&sent) => aim = Aim::Any,
@@ -128,16 +137,19 @@ impl<'a> Relocation<'a> {
     async fn replay(&self, number: u32, aim: Aim, steps: &[Step]) -> Result<Leg, Obstacle> {
         let (first, rest) = steps.split_first().ok_or_else(|| self.unanswered(Code::NotFound))?;
         let mut exchange = self.request(Method::POST, &first.text);
+        // A client sends its protocol version only after the first step of the handshake.
         exchange.head.headers.remove(VERSION);
         let mut answer = successful(self.upstream.send(&mut exchange, aim).await)?;
         let is_open = is_accepted(&mut answer).await;
         let place = answer.place.filter(|_| is_open);
         let place = place.ok_or_else(|| self.unanswered(Code::StreamBroken))?;
+
         let headers = answer.response.headers_mut();
         unshared::values(headers);
         let id = headers.remove(SESSION_ID);
         let leg = Leg { number, place, id, run: headers.remove(RUN), since: Instant::now() };
         drop(answer);
+
         for step in rest {
             let sent = self.post(&leg, Aim::Member(place.member), &step.text).await;
             match successful(sent) {
@@ -146,11 +158,13 @@ impl<'a> Relocation<'a> {
                 }
                 Err(sent) if !step.is_required && !is_outage(&sent) => {}
                 Err(sent) => {
+                    // Nobody will use the half-opened session, so its server need not keep it.
                     tell(self.upstream, &self.request(Method::DELETE, ""), Bytes::new(), &leg);
                     return Err(sent);
                 }
             }
         }
+
         Ok(leg)
     }
 

@@ -44,10 +44,12 @@ pub(crate) async fn send(
     if session.state.lock().is_deleted {
         return Err(Failure::no_stream(ApiError::new(Code::NotFound, "the session was deleted")));
     }
+
     let mut route = Route { upstream, session, exchange };
     if route.exchange.head.method == Method::DELETE {
         return Box::pin(route.delete(owners)).await;
     }
+
     if conversation.messages.iter().any(|seen| seen.cancels.is_some()) {
         session.state.lock().cancellations += 1;
         // A server ignores the ID of a request that it does not have. A batch may hold calls too.
@@ -55,6 +57,7 @@ pub(crate) async fn send(
             route.tell_former_legs();
         }
     }
+
     if let Some(number) = route.continued_leg(conversation, owners) {
         let leg = session.state.lock().leg(number);
         if let Some(leg) = leg
@@ -62,6 +65,7 @@ pub(crate) async fn send(
         {
             return sent;
         }
+
         let is_reply = !conversation.messages.is_empty() && conversation.request_ids().is_empty();
         // Nobody waits for it, and another server would take it for a reply to its own question.
         if is_reply && (session.may_move() || number != session.current().number) {
@@ -69,6 +73,7 @@ pub(crate) async fn send(
         }
         route.exchange.head.headers.remove(LAST_EVENT_ID);
     }
+
     route.send_new_work().await
 }
 
@@ -116,13 +121,17 @@ impl Route<'_, '_> {
             let running = self.upstream.instance(target, member).await;
             let mut cause = Cause::Replaced;
             let mut denial = None;
+
             // A new instance is asked about the session first, so that the call is sent only once.
             if !may_move || moves > 0 || running.is_none_or(|place| place == leg.place) {
                 self.await_feed(&leg).await;
                 let is_tied = is_to_tag || (may_move && running.is_none());
                 let aim = if is_tied { Aim::Member(member) } else { Aim::Any };
                 let (sent, loss) = self.send_to(&leg, aim).await;
-                let Some(loss) = loss.filter(|_| moves < MOVES_MAX) else { return sent };
+                let Some(loss) = loss else { return sent };
+                if moves >= MOVES_MAX {
+                    return sent;
+                }
                 match sent {
                     Err(failure) if !may_move && is_to_tag => {
                         return Err(Failure::session_ended(target, &failure.error));
@@ -130,17 +139,22 @@ impl Route<'_, '_> {
                     _ if !may_move => return sent,
                     _ => {}
                 }
+
                 cause = loss;
                 denial = sent.ok().filter(|_| loss == Cause::Replaced);
             }
+
             moves += 1;
             let head = &self.exchange.head;
             let relocation = Relocation { upstream: self.upstream, target, head };
             if let Err(sent) = Box::pin(relocation.run(self.session, &leg, cause)).await {
                 return *sent;
             }
+
             // If the server still has the session, it was the request that it objected to.
-            if let Some(denial) = denial.filter(|_| self.session.current().number == leg.number) {
+            if let Some(denial) = denial
+                && self.session.current().number == leg.number
+            {
                 return Ok(denial);
             }
         }

@@ -45,10 +45,13 @@ pub(super) fn classify(first: &[u8], facts: Facts) -> Option<Traffic> {
     if facts.is_agent && first.starts_with(PREFACE) {
         return Some(Traffic::Agent);
     }
+
+    // A host that reads only MCP passes everything else on as bytes.
     let is_command = facts.reads == Reads::Mcp;
-    if is_command && !first.is_empty() && !MCP_STARTS.iter().any(|it| first.starts_with(it)) {
+    if is_command && !first.is_empty() && !MCP_STARTS.iter().any(|start| first.starts_with(start)) {
         return Some(Traffic::Bytes);
     }
+
     let mut fields = [EMPTY_HEADER; DETECTION_FIELDS_MAX];
     let mut request = Request::new(&mut fields);
     let body = match request.parse(first) {
@@ -56,6 +59,7 @@ pub(super) fn classify(first: &[u8], facts: Facts) -> Option<Traffic> {
         Ok(Status::Partial) if first.len() < DETECTION_BYTES_MAX => return None,
         _ => return Some(Traffic::Bytes),
     };
+
     if facts.is_agent || is_mcp(&request) {
         Some(Traffic::Agent)
     } else if is_command {
@@ -63,6 +67,7 @@ pub(super) fn classify(first: &[u8], facts: Facts) -> Option<Traffic> {
     } else if is_a2a(&request) || has_known_method(body) {
         Some(Traffic::Agent)
     } else if body.is_empty() && has_json_coming(&request) {
+        // The method in the body may yet show that this is MCP or A2A.
         None
     } else if facts.is_tag {
         Some(Traffic::Web)

@@ -114,13 +114,18 @@ impl PeerTunnel {
             }
         });
         let mut deadline = None;
+
         loop {
             if let Some(is_taken) = self.takes(reads, first) {
                 return Ok(is_taken);
             }
+
+            // The limit starts with the client's first byte, because an idle client may still send
+            // a request.
             if deadline.is_none() && !first.is_empty() {
                 deadline = Some(Instant::now() + DETECTION_WAIT_MAX);
             }
+
             first.reserve(READ_BYTES);
             tokio::select! {
                 biased;
