@@ -45,16 +45,19 @@ async fn serve(shared: Arc<Shared>, endpoint: Endpoint, door: Door) {
     // Cloned for each unfinished handshake. A finished one has proven its address.
     let unfinished = Arc::new(());
     let mut was_crowded = false;
+
     while let Some(incoming) = endpoint.accept().await {
         // Admitted peers are expected, and a retry would cost each of them a round trip.
         let expected = shared.admission.count().min(limits::HANDSHAKES_MAX / 2);
         let running = Arc::strong_count(&unfinished) - 1;
         let is_crowded = running >= limits::HANDSHAKES_UNCHECKED_MAX + expected;
+
         // One line for a whole flood, in which any packet can be a new handshake.
         if is_crowded && !was_crowded {
             debug!(?door, "too many handshakes; new ones must prove their address or are ignored");
         }
         was_crowded = is_crowded;
+
         let Ok(permit) = room.clone().try_acquire_owned() else {
             incoming.ignore();
             continue;
@@ -64,6 +67,7 @@ async fn serve(shared: Arc<Shared>, endpoint: Endpoint, door: Door) {
             incoming.retry().ok();
             continue;
         }
+
         handlers.spawn(handle_incoming(shared.clone(), incoming, door, permit, unfinished.clone()));
     }
 }
@@ -80,13 +84,17 @@ async fn handle_incoming(
     permit: OwnedSemaphorePermit,
     unfinished: Arc<()>,
 ) {
+    // Any answer with the wrong key would end the dialler's attempt at the node that it means.
     if door == Door::Main && addressee::is_for_another(&incoming, instance_of(shared.doors.main_id))
     {
         return incoming.ignore();
     }
+
+    // This comes before the handshake, which would reveal our addresses.
     if !shared.doors.single() && !may_enter(&shared, door, &incoming).await {
         return incoming.refuse();
     }
+
     let mut promise = None;
     let start = async {
         if door == Door::Front || quic::is_for_link(&incoming) {
@@ -106,12 +114,14 @@ async fn handle_incoming(
         None => return debug!(?door, "an incoming handshake timed out"),
     };
     drop(unfinished);
+
     if door == Door::Main {
         detour::watch(&shared, &connection);
     }
     if let Some(promise) = promise {
         promise.complete(in_use::rtt(&connection));
     }
+
     match connection.alpn() {
         ALPN_MESH => accept_link(&shared, connection, door, &permit).await,
         ALPN_SHARED => {

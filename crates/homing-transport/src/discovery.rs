@@ -30,30 +30,36 @@ pub(crate) async fn run(shared: Arc<Shared>, mut changes: watch::Receiver<Option
     let (mut is_measuring, mut is_needed) = (!shared.book.in_use().is_empty(), true);
     let mut timer = pin!(sleep(DISCOVERY_LINGER));
     let (mut was_connected, mut has_moved) = (false, false);
+
     loop {
         if has_moved && shared.relays.are_unreachable() {
             has_moved = false;
             sleep(REBIND_DELAY).await;
             read_interfaces(&main).await;
         }
+
         let best = choose(&shared, &mut silent);
         let is_new = best != asked && best.is_some();
         asked = best;
+
         // What kept the relay from connecting, such as slow DNS, has also failed the measurement.
         let connected = asked.as_ref().filter(|relay| shared.relays.connected().contains(relay));
         let is_outdated = !was_connected && connected.is_some_and(|relay| silent.contains(relay));
         was_connected = connected.is_some();
+
         if (is_new || is_outdated || is_needed && !is_measuring) && !shared.book.in_use().is_empty()
         {
             shared.doors.measure(&shared.book, asked.as_ref()).await;
             is_measuring = true;
             timer.set(sleep(DISCOVERY_LINGER));
         }
+
         tokio::select! {
             report = reports.updated() => {
                 let Ok(report) = report else { return };
                 let Some(report) = report else { continue };
                 has_moved = false;
+                // A fresh measurement replaces the addresses that were kept during the rest.
                 for addr in std::mem::take(&mut kept) {
                     main.remove_external_addr(&addr).await;
                 }
@@ -70,6 +76,7 @@ pub(crate) async fn run(shared: Arc<Shared>, mut changes: watch::Receiver<Option
             }
             () = shared.main_used.notified() => is_needed = true,
             Ok(()) = changes.changed() => {
+                // UDP may reach on the new network what it did not on the old one.
                 silent.clear();
                 (is_needed, has_moved) = (true, true);
             }

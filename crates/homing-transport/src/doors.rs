@@ -64,15 +64,19 @@ impl Doors {
         let in_use = book.in_use();
         let discovery = in_use.iter().find(|relay| relay.url.starts_with("https://"));
         book.set_discovery(discovery.cloned());
+
         let relays = |discovery| match in_use.is_empty() {
             true => RelayMap::empty(),
             false => RelayMap::from_iter([local_relay(discovery)]),
         };
+
         let main = base(config, book, loopback, &keys[0], relays(discovery))
             .external_addr(entry::address(keys[0].secret.public()))
             .crypto_provider(stale_acks::keys::provider())
             .path_selector(selector);
         let main = bind_main(config, main).await?;
+
+        // Without UDP, the front door has no address that a handshake could reveal.
         let front = match keys.get(1) {
             Some(key) => {
                 let builder = base(config, book, loopback, key, relays(None));
@@ -82,6 +86,7 @@ impl Doors {
             }
             None => main.clone(),
         };
+
         let (front_id, main_id) = (front.id(), main.id());
         let stream_client = quic::for_streams(config.congestion);
         let server = main.create_server_config_builder(main_protocols());

@@ -54,32 +54,41 @@ async fn watch(shared: Arc<Shared>, own: Option<IpAddr>) {
     let mut report = main.net_report();
     let mut relay_states = shared.relays.changed.subscribe();
     let mut mapping = MappingWatch::default();
+
+    // The core gets the first facts at once, without waiting for a relay.
     let first = shared.facts.borrow().clone();
     if !shared.emit(TransportEvent::Input(Input::Endpoint(Box::new(first)))).await {
         return;
     }
+
     loop {
+        // iroh advertises peers' forwarder entries as ours for a moment, but they are no way to
+        // this node.
         let mut direct = real_addresses(&addrs.get());
         let shown = shared.ports.shown();
         direct.retain(|addr| !shown.contains(addr));
+
         // iroh forgets its report while discovery rests.
         let measured = report.get().or_else(|| shared.report.lock().clone());
         shared.report.lock().clone_from(&measured);
         mapping.check(&shared, measured.as_ref().and_then(|r| r.global_v4.map(SocketAddr::V4)));
+
         let connected = shared.relays.connected();
         // A failed UDP probe proves nothing unless the relay that was asked is up. This node's
         // own relay may be out of reach at its public address, and yet serve everyone else.
         let is_own = |relay: &_| shared.book.own.as_ref().is_some_and(|own| own.public == *relay);
-        let asked = shared.book.discovery().filter(|r| connected.contains(r) && !is_own(r));
+        let asked =
+            shared.book.discovery().filter(|relay| connected.contains(relay) && !is_own(relay));
         let measured =
-            measured.filter(|it| it.has_udp() || asked.as_ref().is_some_and(is_testable));
+            measured.filter(|report| report.has_udp() || asked.as_ref().is_some_and(is_testable));
+
         let relays: Vec<_> = shared.relays.usable().into_iter().take(RELAYS_MAX).collect();
         let facts = EndpointFacts {
             direct: useful(direct, own, own_v4(), &bridges::read()),
             publish_direct: shared.doors.single(),
             online: relays.is_empty() || !connected.is_empty(),
             relays,
-            network: measured.map_or_default(|r| network(&r, mapping.varies)),
+            network: measured.map_or_default(|report| network(&report, mapping.varies)),
         };
         if facts != *shared.facts.borrow() {
             shared.facts.send_replace(facts.clone());
@@ -87,6 +96,7 @@ async fn watch(shared: Arc<Shared>, own: Option<IpAddr>) {
                 return;
             }
         }
+
         tokio::select! {
             changed = addrs.updated() => if changed.is_err() { return },
             changed = report.updated() => if changed.is_err() { return },

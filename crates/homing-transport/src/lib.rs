@@ -150,15 +150,20 @@ impl Transport {
         (book.proxy, book.own) = (config.proxy.clone(), own);
         book.public = public;
         let book = Arc::new(book);
+
         let has_relays = config.relays.iter().chain(fleet_relays.iter().flatten()).next().is_some();
         let keys = DoorKey::generate(&config, has_relays);
         let passes = FleetPasses::new(fleet_passes);
         let relays = Arc::new(Relays::new(book.clone(), &keys, fleet_relays, passes));
+
+        // iroh knows only the relay on the loopback port, so the doors need its address.
         let (loopback, listener) = Loopback::bind().await?;
         let detours = detour::table::Detours::default();
         let doors = Doors::open(&config, &book, &loopback, &keys, detours.selector.clone()).await?;
+
         let (tasks, carriers) = (Arc::new(Tasks::default()), Arc::new(Tasks::default()));
         carriers.spawn(loopback.clone().serve(listener, relays.clone()));
+
         let shared = Arc::new(Shared::new(shared::State {
             book,
             admission: Admission::default(),
@@ -181,10 +186,12 @@ impl Transport {
             events,
             doors,
         }));
+
         accept::spawn(&shared, &tasks);
         detour::spawn(&shared, &tasks);
         facts::spawn(&shared, &config, &tasks);
         tasks.spawn(pauses::run());
+
         let (notifier, changes) = watch::channel(None);
         tasks.spawn(network_watch::run(shared.clone(), notifier));
         carriers.spawn(shared.relays.clone().connect(changes.clone()));
@@ -193,6 +200,7 @@ impl Transport {
         if config.public {
             tasks.spawn(keep_alive::run(shared.clone()));
         }
+
         Ok((Self { shared, tasks, carriers }, receiver))
     }
 

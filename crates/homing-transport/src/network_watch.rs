@@ -46,6 +46,7 @@ pub(crate) async fn run(shared: Arc<Shared>, notifier: watch::Sender<Option<Chan
     let mut alarm = system::ClockAlarm::open();
     let mut moving = false;
     let mut moved = std::pin::pin!(sleep(REBIND_DELAY));
+
     loop {
         let change = tokio::select! {
             received = notifications.next() => {
@@ -72,10 +73,12 @@ pub(crate) async fn run(shared: Arc<Shared>, notifier: watch::Sender<Option<Chan
                 (clocks.slept_since(&earlier) >= SLEEP_MIN).then_some(Change::Sleep)
             }
         };
+
         // After a suspend, even the same address may be on another network, and timers are behind.
         if change.is_some() {
             homing_http::dial::expire_names();
             notifier.send_replace(change);
+            // The core is told only once iroh has had the time to migrate its sockets.
             moved.set(sleep(REBIND_DELAY));
             moving = true;
         }

@@ -62,6 +62,9 @@ async fn read_header(
 ) {
     let header = timeout(limits::HANDSHAKE_TIMEOUT, read_frame(&mut recv)).await;
     let bytes = header.ok().and_then(Result::ok).unwrap_or_default();
+
+    // Queries, lanes and stripes open streams on the same connection, and only the first frame
+    // tells them apart.
     if let Ok(header) = Header::decode(&bytes) {
         sharing::on_stream(shared, &connection, &send, &header.service);
         let peer = || shared.admission.peer_of(endpoint);
@@ -70,6 +73,8 @@ async fn read_header(
         let promises = shared.streams.promises.clone();
         let stream =
             IncomingStream::new(endpoint, header, connection, (send, recv), promises, span);
+
+        // A stream whose decision is published need not queue behind the core's other events.
         let left = match shared.stream_taker.get() {
             Some(take) => take(stream),
             None => Some(stream),

@@ -63,28 +63,34 @@ impl Agreement {
         if own.is_some() && own != before {
             // A quick return means that the peer has closed the new path, not that it is bad.
             let is_return = own == self.avoided() && own != self.followed();
-            self.left = before.filter(|_| !is_return).map(|it| (it, now.after(AVOIDED_FOR)));
+            self.left =
+                before.filter(|_| !is_return).map(|address| (address, now.after(AVOIDED_FOR)));
         }
-        let Some(path) = peers.filter(|it| own.is_some_and(|own| own != it.address)) else {
+
+        let Some(path) = peers.filter(|path| own.is_some_and(|own| own != path.address)) else {
             self.split = None;
             return false;
         };
+
         let turn = TURN_MIN + 4 * path.rtt;
         // An end that has left a path may know something bad about it.
         let turns =
             u32::from(!self.goes_first) + 2 * u32::from(self.avoided() == Some(path.address));
         // In an ordinary change, one end is ahead of the other for less than half a turn.
         let due = now.after(turn / 2 + turn * turns);
-        self.split.take_if(|it| it.path.address != path.address);
+
+        self.split.take_if(|split| split.path.address != path.address);
         let new = Split { path, heard: None, since: now, due, is_followed: false };
         let split = self.split.get_or_insert(new);
         if path.signs_of_life > split.path.signs_of_life {
             split.heard = Some(now);
         }
         split.path = path;
+
         if now < split.due {
             return false;
         }
+        // The pauses grow with the age of the split, since the peer's path may not work from here.
         split.due = now.after((now.since(split.since) / 2).max(turn).min(PAUSE_MAX));
         // An idle peer keeps a dead path until it times out.
         split.is_followed = split.heard.is_some_and(|at| now.since(at) < SILENCE_MAX + turn);

@@ -266,12 +266,14 @@ impl Choice {
         let rate = self.gauge.limit().unwrap_or_default();
         let may_compare =
             now >= self.next_trial && !self.gauge.is_erratic() && self.headroom.is_due(now, rate);
-        let is_known =
-            |it: &PathFault| now < self.moving_until || (*it == PathFault::Slow && !may_compare);
-        let Some(fault) = fault.filter(|it| !is_known(it)) else {
+        let is_known = |fault: &PathFault| {
+            now < self.moving_until || (*fault == PathFault::Slow && !may_compare)
+        };
+        let Some(fault) = fault.filter(|fault| !is_known(fault)) else {
             self.doubt = None;
             return;
         };
+
         let next_search = now.after(OTHER_PATH_AFTER);
         let doubt = self.doubt.get_or_insert(Doubt {
             since: now,
@@ -282,11 +284,14 @@ impl Choice {
             leave_at: None,
         });
         let age = now.since(doubt.since);
+
         if let Some((answered, rtt)) = doubt.answer {
             if fault == PathFault::Slow {
+                // A slow path is left only for one with headroom, which a burst has to show first.
                 self.doubt = None;
                 return self.actions.push(Action::Burst(self.headroom.start(now, rate, rtt)));
             }
+
             // What has delayed this answer, such as a busy peer, may be delaying the other too.
             let mut leave_at = answered.after(LEAD_MIN + rtt.saturating_sub(2 * direct_rtt));
             if fault == PathFault::Lossy {
@@ -298,17 +303,20 @@ impl Choice {
             }
             return;
         }
+
         // A silent path would not carry the alert.
         if age >= ASK_PAUSE_MIN && fault != PathFault::Silent && !doubt.has_alerted {
             doubt.has_alerted = true;
             self.actions.push(Action::Alert);
         }
+
         if now >= doubt.next_ask {
             self.pace.on_asked(now);
             let pause = (age / 4).clamp(ASK_PAUSE_MIN, ASK_PAUSE_MAX);
             doubt.next_ask = now.after(pause).max(self.pace.next_question());
             self.actions.push(Action::Ask);
         }
+
         // Without a relay, IPv4 may still work where IPv6 has failed.
         if fault != PathFault::Slow && now >= doubt.next_search {
             doubt.next_search = now.after(2 * age);
@@ -361,12 +369,14 @@ impl Choice {
                 self.next_trial = now.after(self.trial_pause);
                 self.actions.push(Action::Tell(fault, Duration::ZERO));
             }
+
             // The peer is not told of silence, because that would only arrive if the relay worked.
             let is_dead = self.gauge.silence(now) >= STAY_SILENCE_MAX && now >= self.moving_until;
             if is_dead || is_as_slow {
                 self.stay = None;
             }
         }
+
         if let Some(stay) = &mut self.stay {
             if now >= stay.next_punch {
                 stay.next_punch = now.after(SEARCH_PAUSE_MIN);
@@ -374,6 +384,8 @@ impl Choice {
             }
             return;
         }
+
+        // A silent relay makes a direct path urgent, so the search does not back off.
         let Some(search) = &mut self.search else { return };
         let due = if is_silent { search.last.after(SEARCH_PAUSE_MIN) } else { search.due() };
         if now >= due {

@@ -57,13 +57,16 @@ impl Gauge {
             let first_packet = now.before(traffic.unanswered);
             self.silent_since.get_or_insert(first_packet.max(self.answered));
         }
+
         // The small packets of another connection may still be acknowledged.
         if traffic.stuck > rtt {
             self.silent_since.get_or_insert(now.before(traffic.stuck));
         }
+
         self.measure(now, traffic, rtt);
         self.sampled = now;
         self.loses_full_packets = traffic.loses_full_packets;
+
         let is_silent = self.silence(now) >= SILENCE_MAX + 2 * rtt;
         if is_silent {
             Some(PathFault::Silent)
@@ -109,13 +112,15 @@ impl Gauge {
     }
 
     fn measure(&mut self, now: Mono, traffic: Traffic, rtt: Duration) {
-        let next =
-            |it: &Traffic| (it.lost > 0 || !it.busy.is_zero()).then_some((now, Traffic::default()));
+        let next = |traffic: &Traffic| {
+            (traffic.lost > 0 || !traffic.busy.is_zero()).then_some((now, Traffic::default()))
+        };
         let Some((began, sum)) = &mut self.span else {
             // This sample covers a rest of unknown length, so it only starts the span.
             self.span = next(&traffic);
             return;
         };
+
         sum.delivered += traffic.delivered;
         sum.lost += traffic.lost;
         sum.busy += traffic.busy;
@@ -123,6 +128,7 @@ impl Gauge {
         if length < SPAN + 2 * rtt {
             return;
         }
+
         let rate = sum.delivered * 1_000 / length.as_millis() as u64;
         let is_lossy = sum.lost >= LOST_MIN && sum.lost > 2 * sum.delivered;
         let is_full = sum.busy >= length * 3 / 4;
@@ -133,6 +139,7 @@ impl Gauge {
         } else {
             (is_full && is_steady && rate < FAST_ENOUGH).then_some(PathFault::Slow)
         };
+
         let is_even = self.limit.is_some_and(|before| rate.abs_diff(before) <= before / 8);
         self.is_erratic = !is_even && sum.lost <= sum.delivered / 50;
         self.limit = (is_lossy || is_full).then_some(rate);

@@ -92,15 +92,18 @@ pub(super) async fn run(shared: Arc<Shared>, endpoint: EndpointId, peer: Arc<Pee
         forwarder: None,
         entry_until: None,
     };
+
     // Weak, because a connection closes when its users have dropped it.
     let mut connections: Vec<WeakConnectionHandle> = Vec::new();
     let mut path_changes: SelectAll<BoxStream<'static, ()>> = SelectAll::new();
+
     loop {
         for connection in std::mem::take(&mut *peer.added.lock()) {
             connections.push(connection.weak_handle());
             path_changes.push(connection.path_events().map(drop).boxed());
         }
-        connections.retain(|it| it.upgrade().is_some_and(|it| alive(&it)));
+
+        connections.retain(|weak| weak.upgrade().is_some_and(|connection| alive(&connection)));
         if connections.is_empty() || path_changes.is_empty() {
             watcher.set_ranks(Vec::new());
             watcher.share_meters(Route::Relay, &[]);
@@ -109,13 +112,19 @@ pub(super) async fn run(shared: Arc<Shared>, endpoint: EndpointId, peer: Arc<Pee
             }
             continue;
         }
+
         // A move that has begun is seen through.
         let is_moving = peer.choice.lock().prefers_detour() || !watcher.being_left.is_empty();
-        if let Some(rest) = watcher.shared.crowd.behind_for().filter(|_| !is_moving) {
+        if let Some(rest) = watcher.shared.crowd.behind_for()
+            && !is_moving
+        {
             timeout(rest, peer.changed.notified()).await.ok();
             continue;
         }
+
         watcher.review(&connections);
+
+        // While the route is sampled regularly, the timer is enough and the bell is ignored.
         let dues = [peer.choice.lock().due(), watcher.entry_until, watcher.agreement.due()];
         let due = dues.into_iter().flatten().min();
         let is_watching = peer.choice.lock().is_watching();
@@ -135,6 +144,7 @@ impl Watcher {
         for connection in &open {
             lifetime::retire_if_pathless(&self.shared, connection);
         }
+
         let route = open.iter().find_map(route_of).unwrap_or(self.route);
         let now = clock::since_boot();
         let own = if let Route::Direct(address) = route { Some(address) } else { None };
@@ -142,22 +152,27 @@ impl Watcher {
         let former: Vec<_> = self.migrations.former().collect();
         let is_following = self.agreement.sample(now, own, peers_path(&open, &former));
         if self.shared.has_working_relay()
-            && migrated.iter().any(|it| self.could_fall_back_on_relay(it))
+            && migrated.iter().any(|connection| self.could_fall_back_on_relay(connection))
         {
             self.begin_short_stay(now);
         }
+
+        // Until there has been a direct path, there is nothing to choose.
         if route == Route::Relay && !self.peer.choice.lock().has_alternative() {
             return;
         }
+
         let meters: Vec<_> = open.iter().filter_map(meter_of).collect();
         let (traffic, rtt) = self.read_meters(&meters);
         let actions = self.peer.choice.lock().sample(now, route, traffic, rtt);
+
         self.share_meters(route, &meters);
         self.note_route(route);
         self.arrange_paths(now, &open);
         self.save_data(&open);
         self.free_stranded_data(now, &open);
         self.report_to_core(now, &migrated, &actions);
+
         // A stranger's link carries no stream, and is simply dialled again.
         if self.shared.admission.holds(instance_of(self.endpoint)) {
             for action in actions {

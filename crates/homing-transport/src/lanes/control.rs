@@ -51,6 +51,7 @@ impl Control {
             }
             pending().await
         };
+
         let read_frames = async {
             self.read_frames(&mut recv).await;
             let is_whole = self.change(|lane| {
@@ -61,6 +62,7 @@ impl Control {
                 sleep(REASON_TIMEOUT).await;
             }
         };
+
         tokio::select! {
             biased;
             () = watch_stream => {}
@@ -69,14 +71,17 @@ impl Control {
             // This comes last, so that it sees what the others have changed.
             () = self.write_frames(&mut send) => {}
         }
+
         let (has_failed, socket) = self.change(|Lane { flow, socket }| {
             (flow.has_failed || (socket.is_none() && !flow.uses_tcp()), socket.take())
         });
         drop(self);
+
         // The peer would take an early end of TCP for a failure.
         if socket.is_some() && send.finish().is_ok() {
             timeout(REASON_TIMEOUT, send.stopped()).await.ok();
         }
+
         has_failed
     }
 

@@ -215,8 +215,11 @@ impl Flow {
 
     /// Handles a frame, with the bytes that follow a `Data` frame.
     pub(super) fn on_frame(&mut self, kind: Kind, number: u64, data: &[u8]) -> Result<(), Invalid> {
+        // A peer can neither confirm what was never sent, nor take back what it has confirmed.
         let is_in_flight = (self.theirs.ack..=self.sent).contains(&number);
+        // A peer that ignores the window must not be able to fill our memory.
         let has_room = self.inbox.len() + data.len() <= WINDOW_BYTES as usize + SEALED_BYTES_MAX;
+
         match kind {
             Kind::Start if self.theirs.start.is_none() => self.theirs.start = Some(number),
             Kind::Ack if is_in_flight => {
@@ -265,12 +268,17 @@ impl Flow {
                 (Kind::Gone, marks.gone.then_some(0)),
             ]
         };
+
         let (mut frames, told) = (Vec::new(), std::mem::replace(&mut self.told, self.ours));
         for ((kind, new), (_, old)) in list(self.ours).into_iter().zip(list(told)) {
-            if let Some(number) = new.filter(|_| new != old) {
+            if new != old
+                && let Some(number) = new
+            {
                 kind.append(number, &mut frames);
             }
         }
+
+        // Once the peer has left TCP, the remaining records follow on QUIC.
         if self.theirs.resume.is_some() && !self.theirs.gone {
             let data = self.unsent().take(3).collect::<Vec<_>>().concat();
             if !data.is_empty() {
@@ -280,6 +288,7 @@ impl Flow {
                 self.has_failed = true;
             }
         }
+
         frames
     }
 

@@ -30,14 +30,18 @@ pub fn read_lane(mut bytes: &[u8]) {
     if let Some(header) = Header::decode(bytes) {
         assert_eq!(Header::decode(&cbor::encode(&header)), Some(header));
     }
+
     let mut flow = Flow::new(Cipher::new(&[1; 32]), Cipher::new(&[2; 32]));
     flow.start(0);
     flow.write("hello".into());
     flow.on_sent(20);
+
+    // The peer seals with the key that `flow` opens with, so these are the only valid records.
     let mut peer = Cipher::new(&[2; 32]);
     let texts = ["one", "two", "three"];
     let records = texts.map(|text| peer.seal(text.into()).parts().concat());
     let mut expected = texts.into_iter();
+
     while let Some(rest) =
         feed_event(&mut flow, bytes, &records).or_else(|| feed_frame(&mut flow, bytes))
     {

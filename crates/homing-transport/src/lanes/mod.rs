@@ -224,6 +224,7 @@ impl Candidate {
         let lanes = &shared.lanes;
         let endpoint = remote_of(&self.connection);
         let listens = matches!(meeting, Meeting::Accept(..));
+
         let open = OnceLock::new();
         let connecting = async {
             let socket = meeting.connect(ours, theirs).await?;
@@ -231,6 +232,7 @@ impl Candidate {
             lanes.opened.fetch_add(1, Ordering::Relaxed);
             Some(socket)
         };
+
         let rtt = path::view(&self.connection, shared).map_or_default(|view| view.rtt);
         let mut ticks = 0;
         let judge = |arrivals| {
@@ -240,6 +242,7 @@ impl Candidate {
             }
             self.judge(arrivals, rtt)
         };
+
         let running = control.run(halves, connecting, self.stopped.clone(), STALL + 2 * rtt, judge);
         let has_failed = tokio::select! {
             biased;
@@ -247,9 +250,11 @@ impl Candidate {
             // When trust ends, not even the last records of a closed stream may pass.
             ConnectionError::LocallyClosed = self.connection.closed() => false,
         };
+
         let is_connected = open.into_inner().is_some();
         debug!(is_connected, has_failed, "a TCP lane has ended");
         lanes.failed.fetch_add(has_failed.into(), Ordering::Relaxed);
+
         let now = clock::since_boot();
         // The opener turns to the other direction next, which a host's pause would hold up.
         let is_for_opener = self.is_hosted && listens && !is_connected;
@@ -259,6 +264,8 @@ impl Candidate {
         } else if is_connected {
             lanes.peer(endpoint).choice.on_success(now);
         }
+
+        // The history of endpoints that are no longer admitted would otherwise pile up.
         lanes.peers.lock().retain(|endpoint, _| shared.admission.holds(*endpoint));
     }
 

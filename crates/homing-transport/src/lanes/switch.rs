@@ -98,10 +98,12 @@ impl Switch {
     ) -> Poll<Result<Received, E>> {
         let state = &mut *self.state.lock();
         if state.unread.is_empty() {
+            // QUIC is polled even while a lane has the bytes, because only it brings a reset.
             let read = quic(cx)?;
             if state.lost_input {
                 return Poll::Ready(Err(ReadError::ClosedStream.into()));
             }
+
             let read = match state.window.poll_read(cx, state.quic_received, read)? {
                 Poll::Ready(received) if received.count() > 0 => {
                     state.quic_received += received.count() as u64;
@@ -112,17 +114,20 @@ impl Switch {
                 }
                 nothing => nothing,
             };
+
             state.reader.set(cx);
             // The end of the stream can overtake the last records.
             let Some(lane) = state.lane.as_mut().filter(|lane| !lane.flow.is_read()) else {
                 return read.map(|_| Ok(Received::Quic(0)));
             };
+
             let record = lane.poll_record(cx, state.quic_received);
             if lane.flow.has_news() {
                 state.control.wake();
             }
             state.unread = ready!(record)?;
         }
+
         Poll::Ready(Ok(state.take_unread(max)))
     }
 

@@ -84,18 +84,25 @@ impl History {
     ) -> Verdict {
         let before = std::mem::replace(&mut self.counts, counts);
         let has_sent = counts.stream_frames_sent != before.stream_frames_sent;
-        self.settled = self.settled.filter(|_| !has_sent).map(|it| it + STREAM_CHECK_PERIOD);
+        self.settled =
+            if has_sent { None } else { self.settled.map(|time| time + STREAM_CHECK_PERIOD) };
         self.silent += STREAM_CHECK_PERIOD;
         self.unacknowledged += STREAM_CHECK_PERIOD;
+
         if counts.signs_of_life != before.signs_of_life {
             self.silent = Duration::ZERO;
             self.heard_at = now;
         }
+
+        // The outage counts from the check before, because a pause may have followed the
+        // acknowledgement.
         let previous = std::mem::replace(&mut self.checked_at, now);
         let is_acknowledged = counts.acknowledgements != before.acknowledgements;
         if is_acknowledged {
             self.outage_began = previous;
         }
+
+        // After a pause of this process, the silence says nothing about the peer.
         if now.since(previous) >= PAUSE_MIN {
             self.unacknowledged = Duration::ZERO;
             self.settled = None;

@@ -72,12 +72,17 @@ pub(super) async fn knock(
     let mut settle = ticking(SETTLE_TICK);
     let mut chosen: Option<SocketAddr> = None;
     let mut buffer = [0; 64];
+
     let work = async {
         loop {
             tokio::select! {
                 received = socket.recv_from(&mut buffer) => {
-                    let Ok((n, from)) = received else { continue };
-                    match probes.read(&buffer[..n]).filter(|_| from.ip() == ip) {
+                    let Ok((count, from)) = received else { continue };
+                    if from.ip() != ip {
+                        continue;
+                    }
+                    match probes.read(&buffer[..count]) {
+                        // Several sockets may answer, and both sides must settle on one.
                         Some(Kind::Open | Kind::Hit) if chosen.is_none() => {
                             chosen = Some(from);
                             settle.reset_immediately();
@@ -98,6 +103,7 @@ pub(super) async fn knock(
             }
         }
     };
+
     let found = timeout(PROBE_MAX, work).await.ok();
     tracing::debug!(knocked = targets.next, ?found, "port prediction, easy side");
     found.map(|peer| (socket, peer))
@@ -168,9 +174,11 @@ pub(super) async fn wait(
     for (index, socket) in sockets.iter().cloned().enumerate() {
         readers.spawn_boxed(read(index, socket, probes.clone(), at, received.clone()));
     }
+
     let work = async {
         let mut openings = 1;
         let mut again = ticking(OPENING_PERIOD);
+        // The first tick comes at once, and the caller has already sent the first round.
         again.tick().await;
         loop {
             tokio::select! {
@@ -189,9 +197,12 @@ pub(super) async fn wait(
             }
         }
     };
+
     let found = timeout(PROBE_MAX, work).await.ok();
+    // The readers must have dropped their references before the chosen socket can be taken.
     readers.shutdown().await;
     tracing::debug!(?found, "port prediction, symmetric side");
+
     let (index, peer) = found?;
     let socket = sockets.into_iter().nth(index).expect("it was heard from");
     Arc::into_inner(socket).map(|socket| (socket, peer))

@@ -102,6 +102,8 @@ pub(crate) fn perform(shared: &Arc<Shared>, tasks: &Tasks, request: PortRequest)
             let probes = Probes::new(&secret);
             let job = Job { shared: shared.clone(), attempt, endpoint, probes: probes.clone() };
             let measured = shared.ports.inner().measured.remove(&attempt);
+
+            // With a measured socket, both sides know each other's port, and no guessing is needed.
             match measured {
                 Some(socket) => {
                     tasks.spawn(job.run(async move { punch::run(socket, &probes, at).await }));
@@ -182,6 +184,8 @@ impl Job {
             _ = stopped => return,
         };
         self.shared.ports.inner().running.take_if(|(id, _)| *id == self.attempt);
+
+        // iroh uses only its own socket, so a forwarder connects it with the one that got through.
         let forwarder = match (found, self.shared.doors.local_v4()) {
             (Some(found), Some(door)) => {
                 let peer = found.1;
@@ -194,6 +198,7 @@ impl Job {
         let Some((forwarder, peer)) = forwarder else {
             return emit(&shared, PortEvent::Failed { attempt }).await;
         };
+
         let entry = forwarder.at();
         let (stop, stopped) = oneshot::channel();
         let path = PunchedPath {
@@ -210,6 +215,7 @@ impl Job {
             inner.paths.insert(attempt, path);
         }
         emit(&shared, PortEvent::Through { attempt, entry }).await;
+
         tokio::select! {
             () = forwarder.run() => {}
             _ = stopped => {}

@@ -96,10 +96,14 @@ pub(super) async fn run(
         loop {
             tokio::select! {
                 received = socket.recv_from(&mut buffer) => {
-                    let Ok((n, from)) = received else { continue };
-                    match probes.read(&buffer[..n]).filter(|_| from == peer) {
+                    let Ok((count, from)) = received else { continue };
+                    if from != peer {
+                        continue;
+                    }
+                    match probes.read(&buffer[..count]) {
                         Some(Kind::Agreed) => return,
                         Some(Kind::Settle) => {
+                            // The peer's probe has got through, so ours need no hop limit.
                             open = true;
                             socket.send_to(probes.write(Kind::Agreed), peer).await.ok();
                         }
@@ -114,6 +118,7 @@ pub(super) async fn run(
             }
         }
     };
+
     timeout(PROBE_MAX, work).await.ok()?;
     Some((socket, peer))
 }

@@ -94,7 +94,8 @@ pub(super) async fn handshake(
 ) -> Result<Box<Client>, Failure> {
     let id = key.public();
     let (socket, secret) =
-        server.secure(socket, id.as_bytes()).await.map_err(|e| Failure::of_tls(&e))?;
+        server.secure(socket, id.as_bytes()).await.map_err(|error| Failure::of_tls(&error))?;
+
     let mut request = https::padded(RELAY_PATH)
         .header(header::CONNECTION, "Upgrade")
         .header(header::UPGRADE, "websocket")
@@ -105,21 +106,28 @@ pub(super) async fn handshake(
     if let Some(pass) = pass {
         request = request.header(header::AUTHORIZATION, format!("Bearer {pass}"));
     }
+
     // This saves the challenge's round trip, unless a proxy ends TLS.
     if let Some(secret) = secret {
         let proof = [&signed(key, &secret[..16])[..], &secret[16..]].concat();
         request = request.header(CLIENT_AUTH_HEADER, BASE64URL_NOPAD.encode(&proof));
     }
+
     let fails = |error: String| Failure::Upgrade(format!("fails ({error})"));
     let mut http = Http::over(server, socket.stream).await.map_err(fails)?;
     let response = http.request(request, Vec::new()).await.map_err(fails)?;
     let protocol = agreed_protocol(response.status(), response.headers())?;
+
+    // From version 3 on, the signed challenge covers the URL, so that no relay can pass on
+    // another's challenge and pose as this node.
     let url = (protocol == V3).then(|| server.canonical_url());
-    let stream = homing_http::client::upgraded(response).await.map_err(|e| fails(e.to_string()))?;
+    let stream =
+        homing_http::client::upgraded(response).await.map_err(|error| fails(error.to_string()))?;
     let mut frames = ClientBuilder::new()
         .limits(Limits::default().max_payload_len(Some(1 + MAX_PACKET_SIZE)))
         .config(Config::default().flush_threshold(usize::MAX))
         .take_over(stream);
+
     authenticate(&mut frames, key, url.as_deref()).await?;
     Ok(Box::new(Client { frames, tcp: socket.tcp }))
 }

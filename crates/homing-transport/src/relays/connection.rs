@@ -97,15 +97,20 @@ impl Connection {
         let Connected { client, segments } = new;
         let Client { frames, tcp } = *client;
         let (sink, stream) = frames.split();
+
         if self.uplink.state().error().is_some() {
             // QUIC would take the outage for a round trip of these packets, and then wait as long again.
             while queue.try_recv().is_ok() {}
         }
+
         self.uplink.judge().on_connected(clock::since_boot());
         self.uplink.set_opened(Some(clock::since_boot()));
         self.set(State::Up);
+
         // The relay may have restarted, and its node with it.
         self.relays.doubt(&self.switch.through(&self.uplink));
+
+        // The check runs beside the traffic, and its end must not end the connection.
         let checking = async {
             Box::pin(self.check_segments(segments)).await;
             pending().await
@@ -117,8 +122,10 @@ impl Connection {
             end = self.watch() => end,
             end = checking => end,
         };
+
         self.uplink.set_opened(None);
         if !matches!(end, End::Released) {
+            // The kernel would otherwise go on sending stale packets after the close.
             tcp.abort();
         }
         end
@@ -128,13 +135,16 @@ impl Connection {
         let keys =
             KeyCache::new(if self.server.is_own() { KEYS_CACHED } else { KEYS_CACHED_REMOTE });
         let mut throttled = false;
+
         while let Some(Ok(message)) = stream.next().await {
             if message.is_ping() && pings.fetch_add(1, Ordering::Relaxed) >= PINGS_MAX {
                 return;
             }
+
             let Some(frame) = client::decode(message, &keys) else { continue };
             self.uplink.on_frame(clock::since_boot(), &frame);
             self.heard.notify_waiters();
+
             match frame {
                 RelayToClientMsg::Datagrams { remote_endpoint_id, datagrams } => {
                     let arrival = self.switch.receive(&self.uplink, remote_endpoint_id, datagrams);
@@ -160,6 +170,7 @@ impl Connection {
     async fn watch(&self) -> End {
         let mut changes = self.changes.clone();
         changes.mark_unchanged();
+
         loop {
             let (segments, pause) = tokio::select! {
                 end = self.until_stalled() => match end {
@@ -170,11 +181,15 @@ impl Connection {
                     if *changes.borrow_and_update() == Some(Change::Sleep) {
                         return End::Slept;
                     }
+
+                    // A ping shows whether the connection has survived the change of network.
                     self.uplink.check(clock::since_boot());
                     self.uplink.verdict(clock::since_boot());
                     (Segments::Full, Duration::ZERO)
                 }
             };
+
+            // The doubted connection may be merely slow, so a second one only races it.
             self.set(State::Doubted);
             let race = async {
                 sleep(pause).await;

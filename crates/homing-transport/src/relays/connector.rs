@@ -101,10 +101,13 @@ impl<'a> Connector<'a> {
     async fn keep_trying(&self) -> Option<Connected> {
         let Connection { relays, switch, uplink, attempts, .. } = self.task;
         let mut lost = relays.lost.subscribe();
+
+        // The members of a relay spread their returns over time, but a call does not wait for that.
         let first_pause = attempts.resumes.lock().since(clock::since_boot());
         if !first_pause.is_zero() {
             timeout(first_pause, relays.called.subscribe().changed()).await.ok();
         }
+
         let mut turn = attempts.turn.try_lock().ok();
         let mut segments = self.segments;
         let mut failures = 0;
@@ -118,16 +121,22 @@ impl<'a> Connector<'a> {
                 Ok(client) => return Some(Connected { client, segments }),
                 Err(failure) => failure,
             };
+
+            // A stall may be due to an MTU black hole, and a denial to the wrong pass. Both are
+            // worth another attempt at once.
             let tried = segments;
             segments = self.segments_after(&failure, tried);
             let suspects_size = failure == Failure::Stalled && tried == Segments::Full;
             if suspects_size || self.has_better_pass(&failure, pass.as_deref()) {
                 continue;
             }
+
+            // One door keeps trying for both, so that an outage costs no more with two.
             if turn.is_none() {
                 turn = Some(attempts.turn.lock().await);
                 continue;
             }
+
             let setback = self.setback(&failure, began);
             // An overloaded relay turns new connections away in order to serve the old ones.
             let is_unusable = matches!(failure, Failure::Unusable(_));
@@ -136,11 +145,13 @@ impl<'a> Connector<'a> {
                 sleep(UPLINK_SLOW).await;
                 continue;
             }
+
             // The same failure may have another cause by now.
             if last.as_ref() != Some(&failure) || failures % DIAGNOSE_EVERY == 0 {
                 self.go_down(&failure).await;
             }
             failures += 1;
+
             let pace = relays.pace(&uplink.relay);
             // A call may try a closed port, which costs the relay nothing, but not one that refuses.
             let is_free = is_unusable || matches!(setback, Setback::Unreachable { .. });
@@ -151,6 +162,7 @@ impl<'a> Connector<'a> {
                 _ = join(calls.changed(), sleep(CALL_PAUSE)), if is_free => {}
             }
             last = Some(failure);
+
             if switch.release(uplink) {
                 return None;
             }

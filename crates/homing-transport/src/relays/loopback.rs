@@ -203,19 +203,27 @@ async fn carry(client: TcpStream, switch: &Switch) -> Result<(), StreamError> {
     let (_, socket) = server.accept(client).await.map_err(StreamError::from_std)?;
     let mut socket = socket
         .map(|message| {
-            message.map(|m| Bytes::from(m.into_payload())).map_err(StreamError::from_std)
+            message
+                .map(|message| Bytes::from(message.into_payload()))
+                .map_err(StreamError::from_std)
         })
         .sink_map_err(StreamError::from_std)
         .with(|frame: Bytes| ready(Ok::<_, StreamError>(Message::binary(frame))));
+
     // The password has authenticated the door.
     socket.send(Bytes::from_static(&[FrameType::ServerConfirmsAuth as u8])).await?;
     let (mut sink, mut frames) =
         RelayedStream::new(socket, KeyCache::new(limits::KEYS_CACHED)).split();
+
+    // A new connection ends the one before, which holds the queue towards iroh. Subscribing after
+    // the change keeps this one from ending itself.
     switch.attached.send_modify(|count| *count += 1);
     let mut replaced = switch.attached.subscribe();
+
     let outbound = async {
         while let Some(Ok(frame)) = frames.next().await {
             match frame {
+                // These packets only serve to make iroh connect.
                 ClientToRelayMsg::Datagrams { dst_endpoint_id, .. }
                     if dst_endpoint_id == switch.key.nobody => {}
                 ClientToRelayMsg::Datagrams { dst_endpoint_id, datagrams } => {
@@ -229,6 +237,7 @@ async fn carry(client: TcpStream, switch: &Switch) -> Result<(), StreamError> {
             }
         }
     };
+
     let inbound = async {
         let (mut queue, mut batch) = (switch.to_iroh.lock().await, Vec::new());
         while queue.recv_many(&mut batch, limits::UPLINK_BATCH_MAX).await > 0 {
@@ -238,6 +247,7 @@ async fn carry(client: TcpStream, switch: &Switch) -> Result<(), StreamError> {
             }
         }
     };
+
     tokio::select! {
         () = outbound => {}
         () = inbound => {}

@@ -117,12 +117,14 @@ impl Relays {
         let Some(mut new_uplinks) = self.new_uplinks.lock().take() else { return };
         let connections = Tasks::default();
         let mut attempts = BTreeMap::<RelayRef, Arc<Attempts>>::new();
+
         while let Some(NewUplink { door, uplink, queue }) = new_uplinks.recv().await {
             let switch = self.switch(door).clone();
             // Its pin has been replaced since. It would displace its successor's connection.
             if self.book.as_configured(&uplink.relay) != uplink.relay && switch.release(&uplink) {
                 continue;
             }
+
             let server = match RelayServer::new(&self.book, &uplink.relay) {
                 Ok(server) => server,
                 Err(error) => {
@@ -131,6 +133,8 @@ impl Relays {
                     continue;
                 }
             };
+
+            // Both doors share their attempts at one relay, while either has a task for it.
             attempts.retain(|_, shared| Arc::strong_count(shared) > 1);
             let connection = Connection {
                 attempts: attempts.entry(uplink.relay.clone()).or_default().clone(),

@@ -130,12 +130,15 @@ impl Routes {
             return arrival;
         }
         route.survey.has_traffic |= packet.len() >= LARGE_PACKET_BYTES;
+
         // A QUIC packet ends with its authentication tag.
         let tag = packet.last_chunk().map_or(0, |tail| u64::from_le_bytes(*tail));
         let other = route.via.as_ref().filter(|via| !Arc::ptr_eq(via, uplink));
         if other.is_some() && route.recent.contains(&tag) {
             return Arrival::Copy;
         }
+
+        // Packets that come by two relays must not make a working route flap between them.
         let stays = other.is_some_and(|via| {
             if uplink.judge().is_avoided(now) {
                 return route.can_avoid(now);
@@ -146,8 +149,10 @@ impl Routes {
             via.is_up() && !route.is_stale(now) && (is_better || !route.expects(uplink))
         });
         let is_rerouted = other.is_some() && !stays && now.since(route.heard) >= ROUTE_PATIENCE;
+
         route.recent.rotate_right(1);
         route.recent[0] = tag;
+
         if !stays {
             if route.via.as_ref().is_none_or(|via| !Arc::ptr_eq(via, uplink)) {
                 let reason = match &route.via {
@@ -159,6 +164,7 @@ impl Routes {
             }
             (route.heard, route.unanswered, route.waiting_since) = (now, 0, None);
         }
+
         if is_rerouted { Arrival::Rerouted } else { Arrival::New }
     }
 

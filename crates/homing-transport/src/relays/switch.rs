@@ -129,12 +129,14 @@ impl Switch {
     /// Sends packets from iroh towards an endpoint.
     pub(super) fn send(&self, to: EndpointId, datagrams: Datagrams) {
         let now = clock::since_boot();
+
         // Only main doors answer questions.
         if self.key.door == Door::Main
             && self.routes.lock().needs_survey(now, to, datagrams.contents.len())
         {
             self.survey(now, to);
         }
+
         let packet = ClientToRelayMsg::Datagrams { dst_endpoint_id: to, datagrams };
         let way = self.routes.lock().way(now, to);
         let uplinks = match way {
@@ -153,6 +155,7 @@ impl Switch {
                 all
             }
         };
+
         for uplink in uplinks {
             uplink.send(now, packet.clone());
         }
