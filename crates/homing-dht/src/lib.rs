@@ -117,6 +117,7 @@ impl<P: Locator, V: Value> Dht<P, V> {
         if let Err(error) = config.check() {
             panic!("invalid DHT settings: {error}");
         }
+
         let mut rng = ChaCha8Rng::from_seed(seed);
         let mode = config.mode;
         let mut dht = Self {
@@ -149,6 +150,7 @@ impl<P: Locator, V: Value> Dht<P, V> {
             config,
             rng,
         };
+
         dht.set_mode(mode, now);
         dht
     }

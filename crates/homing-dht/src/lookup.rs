@@ -163,12 +163,16 @@ impl<P: Locator> Candidates<P> {
         if !self.skewed {
             return;
         }
-        let subnet = |c: &Candidate<P>| c.contact.place.group();
+
+        let subnet = |candidate: &Candidate<P>| candidate.contact.place.group();
         let asked = || self.list.iter().filter(|c| c.state != State::Fresh);
         let answers: SubnetCounts =
             asked().filter(|c| c.state == State::Answered).map(subnet).collect();
         let mut unanswered: SubnetCounts =
             asked().filter(|c| c.is_unverified()).map(subnet).collect();
+
+        // Referrals to a subnet are followed only as far as it answers, so that false ones cannot
+        // flood a victim.
         let (mut usable, mut free) = (SubnetCounts::default(), self.shape.k);
         for candidate in &mut self.list {
             let subnet = subnet(candidate);
@@ -188,6 +192,8 @@ impl<P: Locator> Candidates<P> {
                 Rank::Preferred
             };
         }
+
+        // A crowded subnet gets only the places that the others leave free.
         for unneeded in self.list.iter_mut().filter(|c| c.rank == Rank::Filler).skip(free) {
             unneeded.rank = Rank::Reserve;
         }
@@ -262,9 +268,11 @@ impl<P: Locator> Candidates<P> {
             (_, true) => 1,
             (_, false) => self.shape.alpha,
         };
+
         let (mut live, mut of_path, mut in_flight) = (0, 0, 0);
         let mut best: Option<(i64, usize)> = None;
         for (at, candidate) in self.list.iter().enumerate().filter(|(_, c)| c.is_live()) {
+            // A candidate beyond both limits need not answer for the lookup to finish.
             if live >= self.shape.k && of_path >= self.width() {
                 break;
             }
@@ -284,7 +292,11 @@ impl<P: Locator> Candidates<P> {
                 _ => {}
             }
         }
-        best.filter(|_| in_flight < places).map(|(_, at)| at)
+
+        if in_flight >= places {
+            return None;
+        }
+        best.map(|(_, at)| at)
     }
 
     /// Scores a candidate by its round-trip time minus the time its closeness saves. A hop covers

@@ -238,16 +238,19 @@ impl<P: Locator, V: Value> Dht<P, V> {
         self.sample_own_size();
         self.follow_growth(now);
         self.maintain_cluster(now);
-        let siblings: Vec<_> = self.table.siblings().map(|e| e.contact.clone()).collect();
+
+        let siblings: Vec<_> = self.table.siblings().map(|entry| entry.contact.clone()).collect();
         let Some(partner) = self.partner(&siblings) else { return };
         let body = self.exchange_body(&siblings, FRESH_MAX);
         self.stats.exchanges += 1;
         self.ask(partner.clone(), body, Purpose::Exchange, now);
+
+        // The siblings that have been quiet for longest are the most likely to have died.
         let mut quiet: Vec<_> = self
             .table
             .siblings()
-            .filter(|e| e.contact.id != partner.id)
-            .map(|e| (e.heard, e.contact.clone()))
+            .filter(|entry| entry.contact.id != partner.id)
+            .map(|entry| (entry.heard, entry.contact.clone()))
             .collect();
         quiet.sort_by_key(|(heard, _)| *heard);
         for spare in self.table.spare_siblings() {
@@ -363,12 +366,14 @@ impl<P: Locator, V: Value> Dht<P, V> {
     /// Evicts dead contacts, then pings suspects and the stalest entry.
     fn probe(&mut self, stale: Duration, now: Now) {
         self.evict_dead(now);
+
+        // More suspects are listed than pinged, because a bucket takes only one ping at a time.
         let suspects: Vec<_> = self
             .table
             .entries()
             .iter()
-            .filter(|e| e.failures > 0)
-            .map(|e| e.contact.clone())
+            .filter(|entry| entry.failures > 0)
+            .map(|entry| entry.contact.clone())
             .take(4 * SUSPECTS_PER_TICK)
             .collect();
         let mut left = SUSPECTS_PER_TICK;
@@ -377,14 +382,17 @@ impl<P: Locator, V: Value> Dht<P, V> {
                 left -= 1;
             }
         }
+
         if self.passive {
             return;
         }
+
         // The exchange already monitors cluster members.
         let members = self.sharing_members().unwrap_or(0);
-        let stalest = self.table.entries()[members..].iter().min_by_key(|e| e.heard);
-        let stalest =
-            stalest.filter(|e| now.mono.since(e.heard) > stale).map(|e| e.contact.clone());
+        let stalest = self.table.entries()[members..].iter().min_by_key(|entry| entry.heard);
+        let stalest = stalest
+            .filter(|entry| now.mono.since(entry.heard) > stale)
+            .map(|entry| entry.contact.clone());
         if let Some(contact) = stalest {
             self.ping(contact, Purpose::Probe, now);
         }
@@ -439,8 +447,11 @@ impl<P: Locator, V: Value> Dht<P, V> {
             let suspect = self.table.entries()[at].contact.clone();
             return self.queue_verification(&suspect);
         }
+
         self.fill_rounds = self.fill_rounds.saturating_sub(1);
         let buckets = self.table.deepest_bucket() + 1;
+        // The search starts at a random bucket, so that ties do not always go to the same one. The
+        // deepest buckets count as full, because few nodes exist that could fill them.
         let first = self.below(buckets);
         let emptiest = (0..buckets).map(|i| (first + i) % buckets).min_by_key(|b| {
             let len = self.table.bucket(*b).len();
@@ -452,6 +463,7 @@ impl<P: Locator, V: Value> Dht<P, V> {
             round if round % 2 == 1 && self.size() < 2.0 * self.config.k as f64 => 0,
             _ => emptiest.unwrap_or(first),
         };
+
         self.queue_spares(bucket);
         let target = self.random_in_bucket(bucket);
         if let Some(to) = self.table.closest(&target, 1, None).pop() {

@@ -23,11 +23,14 @@ impl<P: Locator, V: Value> Dht<P, V> {
         let Some(request) = self.requests.complete(message.id, &from.id) else {
             self.stats.unsolicited += 1;
             // A busy host sees late responses, which still prove that the sender is alive.
-            if let Some(entry) = self.table.entry_mut(&from.id).filter(|_| message.server) {
+            if message.server
+                && let Some(entry) = self.table.entry_mut(&from.id)
+            {
                 entry.failures = 0;
             }
             return;
         };
+
         let rtt = now.mono.since(request.sent);
         if message.server {
             self.admit_responder(&from, &request, rtt, now);
@@ -35,6 +38,7 @@ impl<P: Locator, V: Value> Dht<P, V> {
             // A server that has become a client answers pings, so it would never count as dead.
             self.table.evict(&from.id);
         }
+
         match (message.body, request.purpose) {
             (Body::Busy, Purpose::Step { lookup, .. }) => {
                 self.on_step_failed(lookup, &from.id, State::Failed, now);

@@ -178,6 +178,7 @@ impl<P: Locator, V: Value> Dht<P, V> {
             }
             return;
         }
+
         let candidates = self.candidates(&goal, target, seeds);
         let holders = match here.is_empty() {
             true => Vec::new(),
@@ -197,6 +198,7 @@ impl<P: Locator, V: Value> Dht<P, V> {
             gathered: Vec::new(),
             again: false,
         };
+
         let id = self.next_lookup;
         self.next_lookup += 1;
         self.lookups.insert(id, lookup);
@@ -456,6 +458,8 @@ impl<P: Locator, V: Value> Dht<P, V> {
         } else {
             answered.take(self.config.k).collect()
         };
+
+        // A lookup never lists this node, so it has to find its own place among the closest.
         let mut kept = 0;
         let ours = Distance::between(&self.me.id, &slot.key);
         let last = to.last().map(|c| Distance::between(&c.id, &slot.key));
@@ -467,11 +471,13 @@ impl<P: Locator, V: Value> Dht<P, V> {
             self.store(slot, &value.wire(), self.me.id, now);
             kept = 1;
         }
+
         let asked = to.len() + kept;
         lookup.phase = Phase::Storing { left: to.len(), kept, asked };
         if to.is_empty() {
             return self.stored(&mut lookup, kept, asked, now);
         }
+
         // Keep at most k stores in flight, so that a large region does not saturate the uplink.
         to.reverse();
         lookup.gathered = to;

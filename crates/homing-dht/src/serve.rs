@@ -19,6 +19,8 @@ impl<P: Locator, V: Value> Dht<P, V> {
     pub(super) fn on_request(&mut self, from: Contact<P>, message: Message<P, V::Wire>, now: Now) {
         self.observe_sender(&from, message.server, now);
         let (id, body) = (message.id, message.body);
+
+        // A refusal is answered too, so that the sender need not wait for its timeout.
         let storing = matches!(body, Body::Store { .. });
         let granted = match storing {
             true => self.rates.store(&from.id, now.mono),
@@ -28,6 +30,7 @@ impl<P: Locator, V: Value> Dht<P, V> {
             self.stats.shed += 1;
             return self.send_one_way(from, id, Body::Busy, Class::Maintenance);
         }
+
         let answer = match body {
             Body::Ping => Body::Pong,
             Body::FindNode { target } => Body::Nodes { contacts: self.near(&target, &from.id) },
@@ -39,6 +42,7 @@ impl<P: Locator, V: Value> Dht<P, V> {
                 Body::Stored { verdict: self.store(slot, &value, from.id, now) }
             }
             Body::Exchange { known, fresh, session_s, leaf } => {
+                // Only a verified contact may influence the estimates and the cluster.
                 if self.table.entry(&from.id).is_some() {
                     self.estimates.on_report(from.id, session_s);
                     self.on_leaf(&from, leaf, now);
@@ -52,6 +56,7 @@ impl<P: Locator, V: Value> Dht<P, V> {
             Body::Leaving => return self.on_leaving(&from.id),
             _ => return,
         };
+
         self.send_one_way(from, id, answer, Class::Maintenance);
     }
 
