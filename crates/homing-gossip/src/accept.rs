@@ -58,9 +58,12 @@ impl<V: Value> Gossip<V> {
             self.blame(now, from);
             return Reception::Refused;
         };
+
         let place = prefix(&claim.id);
-        let asked = self.wanted.get(&place).filter(|w| w.asked == Some(from));
-        let (solicited, sync) = (asked.is_some(), asked.is_some_and(|w| w.sync));
+        let asked = self.wanted.get(&place).filter(|wanted| wanted.asked == Some(from));
+        let (solicited, sync) = (asked.is_some(), asked.is_some_and(|wanted| wanted.sync));
+
+        // Novelty is judged by the unverified claim, so that a duplicate costs no signature check.
         let freshness = self.freshness(&claim, now);
         match freshness {
             Freshness::Same => {
@@ -79,11 +82,14 @@ impl<V: Value> Gossip<V> {
             }
             Freshness::Fresh { .. } | Freshness::Disputed => {}
         }
+
+        // The limits come before the signature, because verifying is the work that they protect.
         let newcomer = freshness == Freshness::Fresh { newcomer: true };
         if !self.has_budget(now, &from, solicited, newcomer) {
             self.stats.shed += 1;
             return Reception::Refused;
         }
+
         match V::verify(unverified, now) {
             Ok(value) => {
                 if let Some(peer) = self.peers.get_mut(&from) {
@@ -148,15 +154,18 @@ impl<V: Value> Gossip<V> {
             }
             Put::Outside => false,
         };
+
         self.stats.accepted += 1;
         self.changed = Some(now.wall);
         if kept {
             self.outputs.push_back(GossipOutput::Persist { value: value.clone(), local: false });
         } else {
+            // It is remembered briefly all the same, or it would go round in loops.
             self.pass(id, &value, hops);
         }
         let output = GossipOutput::Accepted { value: value.clone(), from, hops, kept };
         self.outputs.push_back(output);
+
         if sync {
             self.speed_up_rounds(now);
         }

@@ -60,6 +60,7 @@ impl<V: Value> Gossip<V> {
             return;
         }
         let Some(peer) = self.peers.get_mut(&from) else { return };
+
         if let Some(wanted) = self.wanted.get_mut(&prefix) {
             if sequence > wanted.sequence {
                 wanted.sequence = sequence;
@@ -74,6 +75,7 @@ impl<V: Value> Gossip<V> {
             let sources = vec![from];
             self.wanted
                 .insert(prefix, MissingRecord { sequence, sources, asked: None, tries: 0, sync });
+            // A push may be on its way, so an ordinary announcement waits before it is pulled.
             if !later {
                 peer.offered.push_back(prefix);
             } else {
@@ -84,9 +86,13 @@ impl<V: Value> Gossip<V> {
 
     /// Requests a peer's announced records, within the window and rate limits.
     pub(super) fn ask(&mut self, now: Now, of: NodeId) {
+        // Each answer costs a signature check, so no more is asked for than can be verified.
         let affordable = self.verifies.available(now.mono);
         let mut room = affordable.saturating_sub(self.asked.len());
         let Some(peer) = self.peers.get_mut(&of) else { return };
+
+        // A record that the tree failed to bring makes its link eager. One that reconciliation has
+        // found does not, so the two kinds go in separate messages.
         let mut batches: [Vec<u64>; 2] = [Vec::new(), Vec::new()];
         while peer.asked < WINDOW && room > 0 {
             let Some(prefix) = peer.offered.pop_front() else { break };
@@ -100,9 +106,12 @@ impl<V: Value> Gossip<V> {
             self.asked.push_back((now.mono.after(PULL_TIMEOUT), prefix, of));
             batches[usize::from(!wanted.sync)].push(prefix);
         }
+
+        // The budget refills with time, and no input may come to try again.
         if room == 0 && !peer.offered.is_empty() {
             self.tick(now);
         }
+
         for (graft, prefixes) in [false, true].into_iter().zip(batches) {
             if graft && !prefixes.is_empty() {
                 self.graft(&of);
@@ -250,6 +259,9 @@ impl<V: Value> Gossip<V> {
                     hops: hops.saturating_add(1),
                     wire: value.wire(),
                 });
+
+                // A request leaves the queue only once it is paid for. One for a record that has
+                // gone costs nothing, and is dropped.
                 let len = carried.as_ref().map_or(0, carried_len::<V>);
                 let Some(peer) = self.peers.get_mut(&to) else { return };
                 starved = !peer.budget.bytes_out.take_many(now.mono, len);
@@ -259,6 +271,7 @@ impl<V: Value> Gossip<V> {
                 peer.serve.pop_front();
                 batch.extend(carried);
             }
+
             if starved {
                 self.tick(now);
             }

@@ -66,8 +66,9 @@ impl<V: Value> Gossip<V> {
         let carried = RecordInTransit { hops: hops.saturating_add(1), wire: value.wire() };
         let len = carried_len::<V>(&carried);
         let offenders = &self.offenders;
+
         for (id, peer) in &mut self.peers {
-            let muted = offenders.get(id).is_some_and(|o| o.muted_until > now.mono);
+            let muted = offenders.get(id).is_some_and(|offence| offence.muted_until > now.mono);
             if muted {
                 continue;
             }
@@ -76,8 +77,12 @@ impl<V: Value> Gossip<V> {
                 self.peers_at = self.peers_at.min(peer.next_due());
                 continue;
             }
+
+            // A young link gets reconciled records from its own first reconciliation.
             let settled = now.mono.since(peer.since) >= SETTLED;
             let eager = peer.eager && (settled || !sync);
+
+            // The bytes are checked first, so that a push that cannot go costs neither budget.
             let budget = &mut peer.budget;
             let pushed = eager
                 && budget.bytes_out.available(now.mono) >= len
@@ -88,6 +93,9 @@ impl<V: Value> Gossip<V> {
                 self.unflushed = true;
                 self.stats.pushed += 1;
             }
+
+            // A pushed record is followed up if it is not acknowledged in time. Any other is
+            // announced, so that the peer can pull it.
             let wait = if pushed { peer.returns.timeout() } else { HAVE_DELAY };
             let due = now.mono.after(wait);
             let (most, pushed) = (HAVES_MAX, pushed.then_some(now.mono));
