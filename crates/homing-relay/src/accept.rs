@@ -159,22 +159,29 @@ impl Acceptor {
     /// Answers requests until the connection closes or becomes a client.
     async fn serve(&self, stream: TcpStream, head_timeout: Duration) -> io::Result<()> {
         stream.set_nodelay(true)?;
+
+        // A turn is taken only once the client has spoken, so that a silent connection wastes none.
         if let Some(load) = &self.load {
             stream.readable().await?;
             if !load.take_turn().await {
                 return Err(io::Error::other("too many handshakes are waiting"));
             }
         }
+
         let stream = match &self.tls {
             // After a pause, the listen queue is full of clients that have given up.
             Some(_) if stream.ready(Interest::READABLE).await?.is_read_closed() => return Ok(()),
             Some(tls) => MaybeTlsStream::Tls(tls.accept(stream).await?),
             None => MaybeTlsStream::Plain(stream),
         };
+
+        // hyper gives up the socket only when it has finished with the connection, so an upgrade is
+        // passed out of the service and completed below.
         let (upgrades, mut upgraded) = mpsc::channel(1);
         let service = service_fn(|mut request: Request<Incoming>| {
             let upgrade = hyper::upgrade::on(&mut request);
             let (request, body) = request.into_parts();
+
             if request.method == Method::POST && request.uri.path() == wire::PATH {
                 let desk = self.join_desk.clone();
                 return async move { Ok(desk.respond(body).await) }.boxed();
@@ -192,6 +199,7 @@ impl Acceptor {
             {
                 return fleet_desk::announce(agent, fleet).map(Ok).boxed();
             }
+
             let response = routes::respond(&request, &self.well_known);
             if response.status() == StatusCode::SWITCHING_PROTOCOLS {
                 // An upgrade is the last request of a connection, so there is room for it.
@@ -199,14 +207,17 @@ impl Acceptor {
             }
             std::future::ready(Ok::<_, !>(response)).boxed()
         });
+
         let http = server::http1(head_timeout)
             .max_buf_size(HEADER_BYTES_MAX)
             .serve_connection(TokioIo::new(stream), service)
             .with_upgrades();
         http.await.map_err(io::Error::other)?;
+
         let Ok((upgrade, request)) = upgraded.try_recv() else { return Ok(()) };
         let parts = upgrade.await.map_err(io::Error::other)?.downcast::<TokioIo<MaybeTlsStream>>();
         let parts = parts.expect("the connection has the type that it was served with");
+        // Only the socket is passed on, so bytes in hyper's buffer would be lost.
         if !parts.read_buf.is_empty() {
             return Err(io::Error::other("the client sent data before the upgrade was confirmed"));
         }

@@ -118,6 +118,8 @@ impl Gate {
 
     async fn decide(&self, request: &ClientRequest) -> Result<Client, String> {
         let endpoint = InstanceId(*request.endpoint_id().as_bytes());
+
+        // A missing or invalid pass is no denial yet, because an open relay needs none.
         let signer = match request.auth_token() {
             Some(token) => token
                 .split(SEPARATOR)
@@ -125,18 +127,21 @@ impl Gate {
                 .unwrap_or_default()
                 .parse::<RelayPass>()
                 .and_then(|pass| pass.signer(endpoint))
-                .map_err(|e| e.to_string()),
+                .map_err(|error| error.to_string()),
             None => Err("this relay requires a pass".to_owned()),
         };
+
         if let Ok((holder, generation)) = signer
             && self.is_barred(holder, generation).await
         {
             return Err("its owner has declared this key stolen; use the latest one".to_owned());
         }
+
         let holder = signer.map(|(holder, _)| holder);
         let token = self.state.fleets.get().and(request.auth_token());
         let pass = token.and_then(|token| FleetPass::parse(&token));
         self.check(holder.clone(), pass.clone()).await?;
+
         Ok(Client {
             endpoint: request.endpoint_id(),
             holder: holder.ok(),

@@ -77,9 +77,12 @@ impl FleetAccess {
         client: NodeId,
         pass: Option<FleetPass>,
     ) -> Result<(), String> {
+        // The node of a fleet's other relay need not be a member.
         if self.relay_nodes.lock().values().any(|node| *node == client) {
             return Ok(());
         }
+
+        // A proof counts only for the identity that the client has shown to be its own.
         let (now, fleets) = (self.agent.now(), self.fleets.clone());
         let pass = pass.filter(|FleetPass { membership, .. }| {
             membership.node_id() == client && fleets.contains(&membership.fleet())
@@ -97,12 +100,14 @@ impl FleetAccess {
                 verdict => Some(verdict),
             }
         });
+
         let cause = match verdict.await.ok().flatten() {
             // Without the relay, a new member cannot reach the agent that counts invitation uses.
             Some(Ok(()) | Err(FleetError::Uncounted)) => return Ok(()),
             Some(Err(error)) => format!(" ({error})"),
             None => String::new(),
         };
+
         let ids: Vec<_> = self.fleets.iter().map(ToString::to_string).collect();
         Err(format!("this relay admits only members of fleet {}{cause}", ids.join(", ")))
     }

@@ -69,11 +69,15 @@ async fn answer(agent: &AgentHandle, gate: &Gate, request: Request) -> Result<Re
             agent.query(|agent| Reply::Confirmers(agent.fleet_state().confirmers().collect())).await
         }
         Request::Sync { credential, have, notices } => {
+            // A fleet that the relay does not know yet can begin only with its notices, and only if
+            // its members may connect.
             let may_be_new = |fleet| !notices.is_empty() && gate.admits_fleet(fleet);
             let fleet = match admit(agent, &credential, may_be_new).await? {
                 Ok(fleet) => fleet,
                 Err(refusal) => return Ok(refusal),
             };
+
+            // Publishing comes first, so that the reply includes what the signer has just sent.
             publish(agent, fleet, &notices).await?;
             agent.query(move |agent| server::state(agent.fleet_state(), fleet, &have)).await
         }
@@ -88,7 +92,9 @@ async fn answer(agent: &AgentHandle, gate: &Gate, request: Request) -> Result<Re
         Request::Members(credential, after) => match admit(agent, &credential, |_| false).await? {
             Ok(fleet) => {
                 let now = agent.now();
-                agent.query(move |it| server::members(now, it.fleet_state(), fleet, after)).await
+                agent
+                    .query(move |agent| server::members(now, agent.fleet_state(), fleet, after))
+                    .await
             }
             Err(refusal) => Ok(refusal),
         },

@@ -125,25 +125,35 @@ impl JoinDesk {
         proof: &[u8],
         decisions: Vec<Parcel>,
     ) -> Result<Reply, &'static str> {
+        // The signed time keeps a recorded poll from being replayed for long.
         let Poll { fleet, key, signed } = Poll::parse(proof).ok_or("the signature is invalid")?;
         let now = agent.now().wall;
         if now.since(signed).max(signed.since(now)) > CLOCK_SKEW_MAX {
             return Err("its clock differs from this machine's");
         }
+
         let authority = agent.query(move |agent| {
             let ledger = agent.fleet_ledger(fleet)?;
             ledger.accepts_confirmer(key).then(|| {
-                ledger.authority().map(|it| it.bytes().to_vec().into()).collect::<Vec<ByteVec>>()
+                ledger
+                    .authority()
+                    .map(|notice| notice.bytes().to_vec().into())
+                    .collect::<Vec<ByteVec>>()
             })
         });
         let authority =
             authority.await.ok().flatten().ok_or("it does not know this signing key")?;
+
+        // A signer can decide only the applications that were addressed to its own key.
         for Parcel { id, sealed } in decisions {
             let mut waiting = self.waiting.lock();
-            if let Some(at) = waiting.iter().position(|it| it.id == id && it.to == (fleet, key)) {
+            if let Some(at) =
+                waiting.iter().position(|entry| entry.id == id && entry.to == (fleet, key))
+            {
                 let _ = waiting.remove(at).decision.send(sealed);
             }
         }
+
         {
             let mut fleets = self.fleets.lock();
             let signers = fleets.entry(fleet).or_default();
@@ -154,9 +164,13 @@ impl JoinDesk {
             let presence = signers.keys.entry(key).or_default();
             (presence.open_polls, presence.expected) = (presence.open_polls + 1, Mono::default());
         }
+
+        // The guard also runs if the request is dropped because its client has gone.
         let _departure =
             DropGuard::new((), |()| self.update(fleet, key, |signer| signer.open_polls -= 1));
         let batch = timeout(POLL_HOLD, self.next_batch((fleet, key))).await.unwrap_or_default();
+
+        // The signer stays listed while it decides on the batch and has no poll open.
         self.update(fleet, key, |signer| {
             signer.expected = agent.now().mono.after(DECISION_TIMEOUT)
         });

@@ -99,10 +99,14 @@ impl Stream for ClientSocket {
                 self.start_send_unpin(Bytes::from_static(&RATE_LIMITED))?;
                 self.owes_reply = true;
             }
+
+            // Nothing is read until the reply is out, so a client that pings without reading cannot
+            // make pongs pile up.
             if self.owes_reply {
                 ready!(self.poll_flush_unpin(cx))?;
                 self.owes_reply = false;
             }
+
             let Some(message) = ready!(self.socket.poll_next_unpin(cx)) else {
                 return Poll::Ready(None);
             };
@@ -113,6 +117,7 @@ impl Stream for ClientSocket {
             if message.is_close() {
                 return Poll::Ready(None);
             }
+
             // The WebSocket library has queued the pong.
             self.owes_reply |= message.is_ping();
             if message.is_binary() {
