@@ -27,7 +27,13 @@ pub fn mcp_import(data: &[u8]) {
     for file in [".mcp.json", ".gemini/settings.json", "config.toml"] {
         let text = String::from_utf8_lossy(data);
         let Ok(source) = Source::parse(project.join(file), &text, project) else { continue };
-        let scope = Scope { dialect: source.dialect, project, shell: &shell, inputs: source.inputs(), key_folder: None };
+        let scope = Scope {
+            dialect: source.dialect,
+            project,
+            shell: &shell,
+            inputs: source.inputs(),
+            key_folder: None,
+        };
         for entry in &source.entries {
             assert!(
                 !reservations(&source, entry, &[]).is_empty() || entry.fields["disabled"] != true

@@ -43,6 +43,11 @@ const DEFAULT: &[Benchmark] = &[
 /// Slower benchmarks, which run only when named.
 const OPTIONAL: &[Benchmark] = &[
     ("anchor", "gas used by 10,000 updates on a development chain", anchor),
+    (
+        "features",
+        "each feature through each interface, interleaved rounds, medians",
+        sdk::bench_features,
+    ),
     ("console", "10,000 agents in the table, in headless Chromium", console::bench),
     ("swarm", "real daemons in one DHT on loopback", |root| daemons(root, "swarm")),
     ("clusters", "real daemons change mode twice at 400 % turnover per hour", |root| {

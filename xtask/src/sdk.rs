@@ -109,7 +109,9 @@ pub fn test_streams(root: &Path, rules: &Path, tools: &Tools, report: &mut Repor
 pub fn check_formatting(root: &Path, report: &mut Report) {
     if run::is_installed("go") {
         report.part("gofmt", || {
-            let changes = run::program(root, "gofmt", &["-d", GO_DIR, "bench/sdk"]).stream()?;
+            let changes =
+                run::program(root, "gofmt", &["-d", GO_DIR, "bench/sdk", "bench/features"])
+                    .stream()?;
             Ok(Tally::one(changes.success && changes.lines.is_empty()))
         });
     } else {
@@ -128,6 +130,7 @@ pub fn check_formatting(root: &Path, report: &mut Report) {
         "../../examples",
         "../../bench/sdk",
         "../../bench/burst",
+        "../../bench/features",
         "../../bench/fleet",
         "../../bench/tunnels",
         "../../crates/homing/tests/frameworks",
@@ -195,8 +198,23 @@ fn lint_go(root: &Path, lints: Lints, report: &mut Report) {
 
 /// Compares the SDKs' streams with a Unix socket and `homing connect`.
 pub fn bench(root: &Path) -> Result<bool> {
+    run_benchmark(root, "../../bench/sdk/run.py")
+}
+
+/// Times each feature through each interface.
+pub fn bench_features(root: &Path) -> Result<bool> {
+    anyhow::ensure!(
+        run::is_installed("redis-server"),
+        "install redis-server, which is the baseline"
+    );
+    anyhow::ensure!(typescript::install(root), "TypeScript could not be installed");
+    typescript::tsc(root, &[])?;
+    run_benchmark(root, "../../bench/features/run.py")
+}
+
+fn run_benchmark(root: &Path, script: &str) -> Result<bool> {
     let environment = install_python(root).context(NO_PYTHON)?;
-    let bench = python(root, &environment, &["../../bench/sdk/run.py"])
+    let bench = python(root, &environment, &[script])
         .env("PYTHONPATH", root.join(PYTHON_DIR).join("src"))
         .env("HOMING_BIN", run::binary(root, "release")?);
     Ok(bench.stream()?.success)

@@ -468,11 +468,11 @@ impl<P: Locator, V: Value> Dht<P, V> {
             if to.len() >= self.config.k && !lookup.report.region {
                 to.pop();
             }
-            self.store(slot, &value.wire(), self.me.id, now);
-            kept = 1;
+            let verdict = self.store(slot, &value.wire(), self.me.id, now);
+            kept = usize::from(has_value(verdict));
         }
 
-        let asked = to.len() + kept;
+        let asked = to.len() + usize::from(self.server && among);
         lookup.phase = Phase::Storing { left: to.len(), kept, asked };
         if to.is_empty() {
             return self.stored(&mut lookup, kept, asked, now);
@@ -503,7 +503,7 @@ impl<P: Locator, V: Value> Dht<P, V> {
             self.lookups.insert(id, lookup);
             return;
         };
-        let good = matches!(verdict, Some(Verdict::Kept | Verdict::Same | Verdict::Stale));
+        let good = verdict.is_some_and(has_value);
         let (left, kept) = (left.saturating_sub(1), kept + usize::from(good));
         lookup.phase = Phase::Storing { left, kept, asked };
         if left == 0 {
@@ -591,4 +591,9 @@ impl<P: Locator, V: Value> Dht<P, V> {
         self.lookups.insert(id, lookup);
         self.advance(id, now);
     }
+}
+
+/// Returns whether a node that has answered so holds the value, or a later one.
+fn has_value(verdict: Verdict) -> bool {
+    matches!(verdict, Verdict::Kept | Verdict::Same | Verdict::Stale)
 }

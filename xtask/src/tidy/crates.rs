@@ -150,7 +150,9 @@ fn may_use(user: &str, used: &str) -> bool {
 
 pub fn size(tree: &Tree) -> Vec<String> {
     let too_large = |folder: &String| {
-        let lines: usize = tree.rust(folder).map(|file| file.text.lines().count()).sum();
+        // Comments and blank lines cost a build nothing.
+        let lines = tree.rust(folder).flat_map(|file| file.text.lines()).map(str::trim_start);
+        let lines = lines.filter(|line| !line.is_empty() && !line.starts_with("//")).count();
         (lines > SHELL_CRATE_LINES_MAX).then(|| format!("{folder}: {lines} lines"))
     };
     shell_sources(&[]).iter().filter_map(too_large).collect()

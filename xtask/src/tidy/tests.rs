@@ -26,8 +26,10 @@ fn a_role_may_use_what_is_below_it_but_no_role_beside_it() {
 #[test]
 fn a_crate_of_the_shell_has_at_most_20_000_lines() {
     for (lines, findings) in [(20_000, 0), (20_001, 1)] {
-        let file =
-            File { path: "crates/homing-expose/src/lib.rs".into(), text: "\n".repeat(lines) };
+        let file = File {
+            path: "crates/homing-expose/src/lib.rs".into(),
+            text: "step();\n\n// Why.\n".repeat(lines),
+        };
         let tree = Tree { files: vec![file], workspace: Default::default() };
         assert_eq!(crates::size(&tree).len(), findings);
     }

@@ -36,6 +36,7 @@ fn meaning(path: &str, name: &str) -> (Value, &'static str) {
         ),
         "Upgrade" => (one_of(&[UPGRADE_PROTOCOL, UPGRADE_SOCKET]), "How the stream is carried."),
         "before" => (number, "Selects calls with a lower ID."),
+        "brief" => (json!({"type": "boolean"}), "Asks no relay, and counts no members."),
         "cause" => (text, "The name of a reset code (`spec/19-stream-errors.md`)."),
         "denied" => (json!({"type": "boolean"}), "Selects calls that were denied or limited."),
         "direction" => (one_of(&["in", "out"]), "Selects calls that were received, or made."),

@@ -106,7 +106,9 @@ impl<'a> Services<'a> {
         for url in urls {
             match self.send(&url, ocsp_request).await {
                 Ok(response) => return Ok(response.body),
-                Err(error) => failure = error,
+                // Another product's URL lacks it in any case, which says less than an outage.
+                Err(error) if matches!(failure, FetchError::Missing(_)) => failure = error,
+                Err(_) => {}
             }
         }
         Err(failure)

@@ -479,7 +479,7 @@ impl Witness {
         }
 
         let Some(peer) = own.witnesses.get_mut(&from) else { return };
-        let Some(note) = peer.submitted.take().filter(|note| note.text == cosigned.text) else {
+        let Some(note) = peer.submitted.take_if(|note| note.text == cosigned.text) else {
             return;
         };
         own.unanswered.remove(&from);

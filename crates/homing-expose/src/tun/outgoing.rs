@@ -342,13 +342,10 @@ impl FlowTask {
     /// Sends with backpressure, so that QUIC drops nothing. Returns whether the connection is open.
     async fn hand_over(&self, connection: &Connection, datagrams: &[Bytes]) -> bool {
         let total: usize = datagrams.iter().map(Bytes::len).sum();
-        if connection.datagram_send_buffer_space() >= total
-            && let Ok(count) = connection.send_many_datagrams(datagrams)
-            && count == datagrams.len()
-        {
-            return true;
-        }
-        for datagram in datagrams {
+        let has_room = connection.datagram_send_buffer_space() >= total;
+        let sent =
+            if has_room { connection.send_many_datagrams(datagrams).unwrap_or(0) } else { 0 };
+        for datagram in &datagrams[sent..] {
             match connection.send_datagram_wait(datagram.clone()).await {
                 Ok(()) => {}
                 // The path MTU has just dropped.

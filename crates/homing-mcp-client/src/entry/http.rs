@@ -77,8 +77,12 @@ impl LocalServer for Assistants {
                 return rejection(StatusCode::UNSUPPORTED_MEDIA_TYPE, "send application/json");
             }
 
-            let Ok(body) = Limited::new(body, MESSAGE_BYTES_MAX).collect().await else {
-                return rejection(StatusCode::PAYLOAD_TOO_LARGE, &too_large().message);
+            let body = match Limited::new(body, MESSAGE_BYTES_MAX).collect().await {
+                Ok(body) => body,
+                Err(error) if error.is::<http_body_util::LengthLimitError>() => {
+                    return rejection(StatusCode::PAYLOAD_TOO_LARGE, &too_large().message);
+                }
+                Err(_) => return rejection(StatusCode::BAD_REQUEST, "the body is incomplete"),
             };
             post(&self, &head, Frame::parse(&body.to_bytes())).await
         }

@@ -65,11 +65,12 @@ pub(super) async fn read(client: &Client, params: &CallParams) -> Result<RawObje
         ApiError::new(Code::Usage, message)
     })?;
 
-    // The assistant gives only IDs, but the daemon also needs each message's sender.
-    let ids = acknowledge.unwrap_or_default();
+    // The assistant gives only IDs, but the daemon also needs each message's sender. Senders choose
+    // their IDs, so one may repeat another's. The assistant has then read the older message.
+    let mut ids = acknowledge.unwrap_or_default();
     let all = client.inbox(None).await?.messages;
     let (done, mut unread): (Vec<_>, Vec<_>) =
-        all.into_iter().partition(|message| ids.contains(&message.id));
+        all.into_iter().partition(|message| ids.extract_if(.., |id| *id == message.id).count() > 0);
     if !done.is_empty() {
         let named = done.iter().map(|it| MessageRef { from: it.from.node_id, id: it.id });
         let named: Vec<_> = named.collect();

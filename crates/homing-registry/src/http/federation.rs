@@ -124,6 +124,13 @@ pub(super) async fn search(app: &Reader, body: &SearchBody, fate: Hits) -> Outco
         return Ok(search::search_local(app, body, &query).await?.without_cards(&missing));
     }
 
+    if query.offset >= HITS_MAX {
+        let message = format!("a federated search has at most {HITS_MAX} hits from each registry");
+        return Err(Problem::usage(message)
+            .hint("narrow the search, or search one registry")
+            .into());
+    }
+
     // Peers cannot filter by alternatives, so fetch a full page and filter it here.
     let has_alternatives = !body.any_tag.is_empty() || !body.any_skill.is_empty();
     let wanted = if has_alternatives { HITS_MAX } else { wanted };

@@ -110,6 +110,8 @@ impl<V: SimValue> Runner<'_, V> {
 
         let name: Name = NAME.parse().expect("a name");
         let (slot, honest) = (Slot::name(&name), self.honest());
+        // Liars may leave fewer honest nodes than that, and one of them has to look the name up.
+        let claimants = claimants.min(honest.len().saturating_sub(1));
 
         if self.scenario.flood_first {
             self.claim_by_sybils(&name, flood);

@@ -221,7 +221,8 @@ impl EventLog {
             return Err(LogError::TooLong { path: path.to_owned() });
         }
 
-        let mut file = BufReader::new(file);
+        // A pipe states no length. One that is cut off here ends in a line that is no JSON.
+        let mut file = BufReader::new(file.take(LOG_BYTES_MAX));
         // Plain UTF-8 is streamed, because a log can be large.
         let head = file.fill_buf().map_err(unreadable)?;
         let lines: Box<dyn BufRead> = if text::has_mark(head) || head.contains(&0) {

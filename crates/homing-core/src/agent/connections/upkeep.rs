@@ -47,7 +47,7 @@ impl Context<'_, Connections> {
             Verdict::Dead if !is_excused => {
                 self.counters().links_dead += 1;
                 self.output(Output::Close { link: id, reason: ByeReason::Idle });
-                self.remove(id, "silent for 2 s".to_owned(), None);
+                self.remove(id, "it has stopped answering".to_owned(), None);
             }
             Verdict::Probe => self.probe(vec![id]),
             Verdict::Suspect => {

@@ -122,7 +122,6 @@ impl Routes {
         self.check_room()?;
         self.is_cut_off = false;
         self.is_established |= !message.is_greeting();
-        self.work.on_request(&message.seen);
 
         let mut pending = Pending {
             route: route.clone(),
@@ -147,6 +146,7 @@ impl Routes {
         if self.requests.contains_key(&key) {
             return Err(ApiError::new(Code::Usage, format!("request {key} is still pending")));
         }
+        self.work.on_request(&message.seen);
         self.requests.insert(key, pending);
         Ok(())
     }

@@ -68,10 +68,16 @@ pub(super) async fn activate(
     let is_due = changed || waiting.is_some();
     let starts = !no_start && unit.scope.is_running() && (is_due || !unit.is_active().await);
     if starts {
-        unit.scope.reload().await?;
-        unit.stop().await?;
-        daemon::shut_down(session, Grace::default()).await?;
-        if let Err(error) = lifecycle::start_unit(session, unit).await? {
+        let stopped = async {
+            unit.scope.reload().await?;
+            unit.stop().await?;
+            daemon::shut_down(session, Grace::default()).await
+        };
+        let started = match stopped.await {
+            Ok(_) => lifecycle::start_unit(session, unit).await?,
+            Err(error) => Err(error),
+        };
+        if let Err(error) = started {
             account.impersonate(|| previous.write().map_err(api_error))?;
             account.impersonate(|| expose_flags::unstage(session, earlier))?;
             save(&old_variables)?;

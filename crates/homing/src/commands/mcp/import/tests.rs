@@ -205,5 +205,8 @@ fn an_input_takes_its_variable_or_else_its_default() {
         "servers": {"a": {"url": "https://${input:region}.example/${input:api-key}"}},
     });
     let server = first("/work/.vscode/mcp.json", &file.to_string()).unwrap();
-    assert_eq!(server.request.target, homing_api::exposures::Target::Url { url: "https://eu.example/k".into() });
+    assert_eq!(
+        server.request.target,
+        homing_api::exposures::Target::Url { url: "https://eu.example/k".into() }
+    );
 }
