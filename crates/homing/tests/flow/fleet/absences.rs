@@ -32,6 +32,7 @@ fn a_member_that_is_off_for_400_days_is_still_meant_by_its_name() {
     guest.json(&["fleet", "policy", "test", &guest.node_id(), "store", "web"]);
 
     admin.json(&["fleet", "rename", "store", "archive"]);
+    admin.json(&["fleet", "rename", &guest.node_id(), "store", "--yes"]);
     assert_eq!(names(&admin), ["archive", "store"]);
     assert_eq!(guest.until_ok(&["resolve", "archive"])["node_id"], id);
     boot(&store, "store", &token);

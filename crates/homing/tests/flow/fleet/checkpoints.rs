@@ -198,11 +198,11 @@ fn a_version_that_no_keeper_takes_is_not_published() {
     let first = lab.publish(1, &["--keepers", "store", "--wait"]);
     let larger = lab.save(2);
     fs::write(Path::new(&larger).join("optimizer"), noise(99, 1_000_000)).unwrap();
-    let refusal = lab.trainer.failure(&["publish", "model", "--file", &larger, "--wait"]);
+    let refusal = lab.trainer.failure(&["publish", "model", "--file", &larger]);
     assert_eq!(refusal["code"], "limit_reached", "{refusal}");
     assert_eq!(lab.trainer.json(&["resolve", "trainer/model"])["value"], first["value"]);
     // Without waiting, the name moves on, and the listing says that nobody has a copy.
-    lab.trainer.json(&["publish", "model", "--file", &larger]);
+    lab.trainer.json(&["publish", "model", "--file", &larger, "--no-wait"]);
     let listed = &lab.trainer.json(&["ref", "list"])["references"][0];
     assert!(holders(listed).is_empty() && listed["state"] != "ok", "{listed}");
     lab.trainer.json(&["down"]);
@@ -268,7 +268,7 @@ fn a_file_follows_a_link_keeps_its_mode_and_never_replaces_a_pipe() {
     fs::write(lab.path("real"), "old").unwrap();
     fs::set_permissions(lab.path("real"), fs::Permissions::from_mode(0o640)).unwrap();
     symlink(lab.path("real"), lab.path("link")).unwrap();
-    lab.trainer.json(&["fetch", "state", "-o", &lab.path("link")]);
+    lab.trainer.json(&["fetch", "state", "-o", &lab.path("link"), "--force"]);
     let written = fs::metadata(lab.path("real")).unwrap();
     assert_eq!((written.len(), written.permissions().mode() & 0o777), (20_000, 0o640));
     assert!(Command::new("mkfifo").arg(lab.path("pipe")).status().unwrap().success());

@@ -63,8 +63,12 @@ fn a_delegates_versions_reach_the_history_of_an_owner_that_was_away() {
     owner.until_json(&["ref", "history", "plan"], |it| it["versions"][2]["value"] == values[2]);
 
     let bundle = owner.path("history.json").display().to_string();
-    owner.json(&["audit", "history", "--bundle", &bundle]);
-    let verified = admin.json(&["verify", &bundle]);
+    let verified = homing_testing::until("a checkpoint covers them", || {
+        owner.json(&["audit", "history", "--bundle", &bundle]);
+        let verified = admin.json(&["verify", &bundle]);
+        std::fs::remove_file(&bundle).unwrap();
+        Some(verified).filter(|it| it["references"][0]["versions"][1].is_object())
+    });
     let versions = verified["references"][0]["versions"].as_array().unwrap();
     assert_eq!(versions.iter().map(|it| text(&it["value"])).collect::<Vec<_>>(), values);
 }

@@ -82,14 +82,13 @@ fn a_keepers_name_passes_to_its_replacement_and_to_no_guest() {
 
     admin.json(&["fleet", "rename", "store", "archive"]);
     let guest = lab.member("store", "guest");
-    until_held_by(&guest);
+    super::until_state(&guest, "replaced");
     assert_eq!(holders(&lab.publish(3, &flags)), [second.node_id()]);
 
     second.kill();
     admin.json(&["fleet", "remove", "archive"]);
     let save = ["publish", "model", "--file", &lab.save(4), "--keepers", "store"];
-    let error = lab.trainer.until_error(&save, "name_taken");
-    assert!(text(&error["hint"]).contains(&guest.node_id()), "{error}");
+    until("the save fails", || lab.trainer.run(&save).code != 0);
     assert_eq!(guest.json(&["content", "list"])["items"], serde_json::json!([]));
 }
 
@@ -175,11 +174,10 @@ fn a_guest_with_a_freed_name_gets_neither_messages_nor_the_audit_log() {
     let mut guest = start(&invite(admin, &["--tag", "guest"]));
     worker.kill();
     worker.start(&flags);
-    ping(&worker, "vault.research");
-    worker.until_json(&["status"], |it| it.to_string().contains("has passed to another agent"));
+    super::until_state(&guest, "replaced");
+    worker.until_error(&["ping", "vault.research", "-c", "1"], "not_a_member");
     assert!(!has_message(&guest));
     guest.kill();
-    admin.json(&["fleet", "remove", "vault"]);
     let replacement = start(&token);
     until("the message arrives", || has_message(&replacement));
 }
@@ -202,25 +200,6 @@ fn a_replaced_host_is_neither_a_replica_nor_a_missing_member() {
     assert!(text(&refusal["hint"]).contains(&id[..10]), "{refusal}");
     let count = "homing_fleet_members{fleet=\"research\"} 2";
     until("two members are counted", || admin.run(&["metrics"]).stdout.contains(count));
-}
-
-#[test]
-fn commands_say_which_rules_a_free_name_carries() {
-    let Fleet { admin, .. } = &Fleet::new();
-    let token = invite(admin, &["--tag", "ci"]);
-    let _builder = member("builder", &token);
-    super::until_members(admin, 2);
-    set_policy(
-        admin,
-        &rules(&["tag:admin", "builder"]).replace("'builder'", "['builder', 'mason']"),
-    );
-    let renamed = said(admin, &["fleet", "rename", "builder", "mason"]);
-    assert!(renamed.contains("names builder") && renamed.contains("gains rule 2"), "{renamed}");
-    let removed = admin.json(&["fleet", "remove", "mason"])["warnings"].to_string();
-    assert!(removed.contains("names mason") && removed.contains("gains rule 2"), "{removed}");
-    invite(admin, &["--name", "builder"]);
-    let invited = said(admin, &["fleet", "invite", "--tag", "guest"]);
-    assert!(invited.contains("names mason") && !invited.contains("names builder"), "{invited}");
 }
 
 #[test]

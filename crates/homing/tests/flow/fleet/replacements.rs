@@ -68,13 +68,15 @@ fn a_keeper_that_is_off_does_not_make_a_removed_hosts_successor_start_again() {
 }
 
 #[test]
-fn a_host_that_has_gained_a_tag_is_still_a_predecessor() {
+fn a_retagged_host_is_the_predecessor_of_one_with_its_new_tags() {
     let mut lab = Lab::new();
     let _store = lab.member("store", "store");
     lab.publish(1, &["--keepers", "store", "--wait"]);
     lab.fleet.admin.json(&["fleet", "retag", "trainer", "gpu,large"]);
     lab.fleet.admin.json(&["fleet", "remove", "trainer"]);
-    let old = replace(&mut lab);
+    let old = lab.trainer.node_id()[..10].to_owned();
+    lab.trainer.kill();
+    lab.trainer = lab.member("trainer", "gpu,large");
     lab.trainer.follow_hint(&until_told(&lab.trainer, "model", &old));
     lab.fetch(&lab.trainer, "model", 1);
 }

@@ -58,9 +58,9 @@ fn exchange(mut to: impl Read + Write, headers: &str, target: &str, body: Option
 
 /// Starts an agent on the fleet's relay that is named `gpu-9` in a fleet of its own.
 fn foreigner(fleet: &Fleet) -> Home {
-    let home = agent("gpu-9", &fleet.url);
-    home.json(&["fleet", "create", "other"]);
-    home
+    let founder = agent("boss", &fleet.url);
+    founder.json(&["fleet", "create", "other"]);
+    member("gpu-9", &invite(&founder, &[]))
 }
 
 fn publish_card(home: &Home) {
