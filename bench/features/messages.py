@@ -94,7 +94,9 @@ def load(sender: Agent, receiver: Agent, kind: str, pace: int | None) -> str:
 
     label = f"{kind}, {f'paced at {pace:,}' if pace else 'at full speed'}"
     slow = quantiles(waits, n=100)[-1] * 1e3
-    return f"{label:28}{accepted / SECONDS:10,.0f}{refused:9}{accepted - len(waits):6}{slow:10.0f} ms"
+    return (
+        f"{label:28}{accepted / SECONDS:10,.0f}{refused:9}{accepted - len(waits):6}{slow:10.0f} ms"
+    )
 
 
 def cost(once: Callable[[], object], *pids: int) -> float:

@@ -47,7 +47,9 @@ class Web(BaseHTTPRequestHandler):
             self.answer(len(body))
             return
         message = {"messageId": "1", "role": "ROLE_AGENT", "parts": [{"text": str(len(body))}]}
-        self.answer({"jsonrpc": "2.0", "id": json.loads(body)["id"], "result": {"message": message}})
+        self.answer(
+            {"jsonrpc": "2.0", "id": json.loads(body)["id"], "result": {"message": message}}
+        )
 
     def answer(self, value: object) -> None:
         """Sends a value as JSON."""

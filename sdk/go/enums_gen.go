@@ -26,6 +26,8 @@ const (
 	BodyKindFile BodyKind = "file"
 	// An event published to a topic.
 	BodyKindEvent BodyKind = "event"
+	// Stands for events of a topic that were lost; missed says how many.
+	BodyKindGap BodyKind = "gap"
 )
 
 // CallKind is the kinds of call. A stream has a record, and so has each request on it.
@@ -128,7 +130,7 @@ const (
 	ErrIdentityInUse Code = "identity_in_use"
 	// A version with a higher sequence number already exists.
 	ErrStaleSequence Code = "stale_sequence"
-	// The change would undo others and needs confirmation.
+	// The change would undo others or delete data, and needs consent.
 	ErrWouldUndo Code = "would_undo"
 	// A signature is invalid.
 	ErrSignatureInvalid Code = "signature_invalid"
@@ -343,7 +345,7 @@ const (
 	ReferenceStateExpired ReferenceState = "expired"
 	// The owner has withdrawn the reference.
 	ReferenceStateWithdrawn ReferenceState = "withdrawn"
-	// The reference is kept for another agent, but it or its content has not been found yet.
+	// Its content is neither here nor at a keeper, or a kept reference has not been found yet.
 	ReferenceStateUnknown ReferenceState = "unknown"
 )
 

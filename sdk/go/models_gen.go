@@ -34,7 +34,7 @@ type AddFleetRelay struct {
 	// The basis of a plan that was reviewed. If the state has moved on since, the change fails
 	// with stale_sequence.
 	Basis string `json:"basis,omitzero"`
-	// Whether to consent to what the plan undoes. Otherwise that fails with would_undo.
+	// Whether to consent to what the plan undoes or deletes. Otherwise that fails with would_undo.
 	Force bool `json:"force,omitzero"`
 }
 
@@ -161,7 +161,7 @@ type ApplyUpdate struct {
 	// The basis of a plan that was reviewed. If the state has moved on since, the change fails
 	// with stale_sequence.
 	Basis string `json:"basis,omitzero"`
-	// Whether to consent to what the plan undoes. Otherwise that fails with would_undo.
+	// Whether to consent to what the plan undoes or deletes. Otherwise that fails with would_undo.
 	Force bool `json:"force,omitzero"`
 }
 
@@ -189,7 +189,7 @@ type ApproveRequest struct {
 	// The basis of a plan that was reviewed. If the state has moved on since, the change fails
 	// with stale_sequence.
 	Basis string `json:"basis,omitzero"`
-	// Whether to consent to what the plan undoes. Otherwise that fails with would_undo.
+	// Whether to consent to what the plan undoes or deletes. Otherwise that fails with would_undo.
 	Force bool `json:"force,omitzero"`
 }
 
@@ -221,7 +221,7 @@ type AssignMember struct {
 	// The basis of a plan that was reviewed. If the state has moved on since, the change fails
 	// with stale_sequence.
 	Basis string `json:"basis,omitzero"`
-	// Whether to consent to what the plan undoes. Otherwise that fails with would_undo.
+	// Whether to consent to what the plan undoes or deletes. Otherwise that fails with would_undo.
 	Force bool `json:"force,omitzero"`
 }
 
@@ -414,6 +414,8 @@ type Call struct {
 	Error string `json:"error,omitzero"`
 	// The code of the server's JSON-RPC error, or its gRPC status.
 	RpcCode *int64 `json:"rpc_code,omitzero"`
+	// Whether other callers' tasks were taken out of the answer.
+	TasksRemoved bool `json:"tasks_removed,omitzero"`
 	// The grant or rule that decided, such as research rule 3.
 	Rule string `json:"rule,omitzero"`
 	// The bytes that this agent received.
@@ -548,7 +550,7 @@ type CloseInvitation struct {
 	// The basis of a plan that was reviewed. If the state has moved on since, the change fails
 	// with stale_sequence.
 	Basis string `json:"basis,omitzero"`
-	// Whether to consent to what the plan undoes. Otherwise that fails with would_undo.
+	// Whether to consent to what the plan undoes or deletes. Otherwise that fails with would_undo.
 	Force bool `json:"force,omitzero"`
 }
 
@@ -564,7 +566,7 @@ type CompactFleet struct {
 	// The basis of a plan that was reviewed. If the state has moved on since, the change fails
 	// with stale_sequence.
 	Basis string `json:"basis,omitzero"`
-	// Whether to consent to what the plan undoes. Otherwise that fails with would_undo.
+	// Whether to consent to what the plan undoes or deletes. Otherwise that fails with would_undo.
 	Force bool `json:"force,omitzero"`
 }
 
@@ -639,7 +641,7 @@ type CreateFleet struct {
 	// The basis of a plan that was reviewed. If the state has moved on since, the change fails
 	// with stale_sequence.
 	Basis string `json:"basis,omitzero"`
-	// Whether to consent to what the plan undoes. Otherwise that fails with would_undo.
+	// Whether to consent to what the plan undoes or deletes. Otherwise that fails with would_undo.
 	Force bool `json:"force,omitzero"`
 }
 
@@ -927,7 +929,7 @@ type EndShare struct {
 	// The basis of a plan that was reviewed. If the state has moved on since, the change fails
 	// with stale_sequence.
 	Basis string `json:"basis,omitzero"`
-	// Whether to consent to what the plan undoes. Otherwise that fails with would_undo.
+	// Whether to consent to what the plan undoes or deletes. Otherwise that fails with would_undo.
 	Force bool `json:"force,omitzero"`
 }
 
@@ -1048,7 +1050,7 @@ type ExposeRequest struct {
 	// The basis of a plan that was reviewed. If the state has moved on since, the change fails
 	// with stale_sequence.
 	Basis string `json:"basis,omitzero"`
-	// Whether to consent to what the plan undoes. Otherwise that fails with would_undo.
+	// Whether to consent to what the plan undoes or deletes. Otherwise that fails with would_undo.
 	Force bool `json:"force,omitzero"`
 }
 
@@ -1084,7 +1086,7 @@ type ExtendInvitation struct {
 	// The basis of a plan that was reviewed. If the state has moved on since, the change fails
 	// with stale_sequence.
 	Basis string `json:"basis,omitzero"`
-	// Whether to consent to what the plan undoes. Otherwise that fails with would_undo.
+	// Whether to consent to what the plan undoes or deletes. Otherwise that fails with would_undo.
 	Force bool `json:"force,omitzero"`
 }
 
@@ -1101,7 +1103,7 @@ type ExtendShare struct {
 	// The basis of a plan that was reviewed. If the state has moved on since, the change fails
 	// with stale_sequence.
 	Basis string `json:"basis,omitzero"`
-	// Whether to consent to what the plan undoes. Otherwise that fails with would_undo.
+	// Whether to consent to what the plan undoes or deletes. Otherwise that fails with would_undo.
 	Force bool `json:"force,omitzero"`
 }
 
@@ -1677,7 +1679,7 @@ type HandshakeRequest struct {
 	// The basis of a plan that was reviewed. If the state has moved on since, the change fails
 	// with stale_sequence.
 	Basis string `json:"basis,omitzero"`
-	// Whether to consent to what the plan undoes. Otherwise that fails with would_undo.
+	// Whether to consent to what the plan undoes or deletes. Otherwise that fails with would_undo.
 	Force bool `json:"force,omitzero"`
 }
 
@@ -1751,6 +1753,8 @@ type InboxMessage struct {
 	JSON json.RawMessage `json:"json,omitzero"`
 	// The attachment of a file message.
 	File *ReceivedFile `json:"file,omitzero"`
+	// For a gap, the number of the sender's events that this subscriber will not get.
+	Missed *uint64 `json:"missed,omitzero"`
 }
 
 // IncomingStream is a stream that a peer has opened.
@@ -1896,7 +1900,7 @@ type InviteRequest struct {
 	// The basis of a plan that was reviewed. If the state has moved on since, the change fails
 	// with stale_sequence.
 	Basis string `json:"basis,omitzero"`
-	// Whether to consent to what the plan undoes. Otherwise that fails with would_undo.
+	// Whether to consent to what the plan undoes or deletes. Otherwise that fails with would_undo.
 	Force bool `json:"force,omitzero"`
 }
 
@@ -1946,7 +1950,7 @@ type JoinFleet struct {
 	// The basis of a plan that was reviewed. If the state has moved on since, the change fails
 	// with stale_sequence.
 	Basis string `json:"basis,omitzero"`
-	// Whether to consent to what the plan undoes. Otherwise that fails with would_undo.
+	// Whether to consent to what the plan undoes or deletes. Otherwise that fails with would_undo.
 	Force bool `json:"force,omitzero"`
 }
 
@@ -1956,6 +1960,13 @@ type KeepReference struct {
 	Reference string `json:"reference"`
 	// Whether to keep announcing the reference.
 	Keep bool `json:"keep"`
+	// Whether only to work out the change. The result's plan says what it would do.
+	DryRun bool `json:"dry_run,omitzero"`
+	// The basis of a plan that was reviewed. If the state has moved on since, the change fails
+	// with stale_sequence.
+	Basis string `json:"basis,omitzero"`
+	// Whether to consent to what the plan undoes or deletes. Otherwise that fails with would_undo.
+	Force bool `json:"force,omitzero"`
 }
 
 // KeepRequest is the request body of POST /v1/topics/keep.
@@ -1964,6 +1975,8 @@ type KeepRequest struct {
 	Topic string `json:"topic"`
 	// Whether events published while the subscriber is offline are delivered later.
 	Keep bool `json:"keep"`
+	// The peer whose subscription to this agent's events ends, in place of this agent's own.
+	Subscriber string `json:"subscriber,omitzero"`
 }
 
 // Keeper is a peer that was asked to keep announcing a reference.
@@ -2078,7 +2091,7 @@ type LeaveFleet struct {
 	// The basis of a plan that was reviewed. If the state has moved on since, the change fails
 	// with stale_sequence.
 	Basis string `json:"basis,omitzero"`
-	// Whether to consent to what the plan undoes. Otherwise that fails with would_undo.
+	// Whether to consent to what the plan undoes or deletes. Otherwise that fails with would_undo.
 	Force bool `json:"force,omitzero"`
 }
 
@@ -2235,7 +2248,7 @@ type OfferRequest struct {
 	// The basis of a plan that was reviewed. If the state has moved on since, the change fails
 	// with stale_sequence.
 	Basis string `json:"basis,omitzero"`
-	// Whether to consent to what the plan undoes. Otherwise that fails with would_undo.
+	// Whether to consent to what the plan undoes or deletes. Otherwise that fails with would_undo.
 	Force bool `json:"force,omitzero"`
 }
 
@@ -2266,6 +2279,8 @@ type Opening struct {
 type OutboxList struct {
 	// The messages.
 	Messages []OutboxMessage `json:"messages"`
+	// The messages that expired or were given up. Each stays until it is cancelled.
+	Failed []OutboxMessage `json:"failed"`
 }
 
 // OutboxMessage is an outgoing message.
@@ -2411,7 +2426,7 @@ type PeerRequest struct {
 	// The basis of a plan that was reviewed. If the state has moved on since, the change fails
 	// with stale_sequence.
 	Basis string `json:"basis,omitzero"`
-	// Whether to consent to what the plan undoes. Otherwise that fails with would_undo.
+	// Whether to consent to what the plan undoes or deletes. Otherwise that fails with would_undo.
 	Force bool `json:"force,omitzero"`
 }
 
@@ -2541,6 +2556,8 @@ type Plan struct {
 	Cuts []string `json:"cuts"`
 	// The earlier changes that it takes back, which needs force.
 	Undoes []string `json:"undoes"`
+	// The data of which it may delete the last copy, which needs force too.
+	Deletes []string `json:"deletes"`
 	// Likely mistakes and side effects.
 	Warnings []string `json:"warnings"`
 	// Limits of the change's effect.
@@ -2682,8 +2699,13 @@ type PublishContent struct {
 	Keepers []string `json:"keepers,omitzero"`
 	// How many members of each tag must have a copy; without it, two do if they can.
 	Copies int `json:"copies,omitzero"`
-	// Whether to sign the version, and to respond, only once the keepers have it on disk.
+	// Whether to fail if the reference has no keepers. If it has any, the version is signed only
+	// once they have it on disk.
 	Wait bool `json:"wait,omitzero"`
+	// Whether to publish at once, before the keepers have their copies.
+	NoWait bool `json:"no_wait,omitzero"`
+	// Whether a folder without files may replace an earlier version.
+	Force bool `json:"force,omitzero"`
 	// The names, paths or patterns to leave out of a folder, such as .git or *.log.
 	Exclude []string `json:"exclude,omitzero"`
 }
@@ -2725,6 +2747,8 @@ type PublishReference struct {
 	TTLS uint64 `json:"ttl_s,omitzero"`
 	// The agents and tags that keep the reference and its content; unset keeps the previous list.
 	Keepers []string `json:"keepers,omitzero"`
+	// Whether to publish at once, before the keepers have their copies.
+	NoWait bool `json:"no_wait,omitzero"`
 }
 
 // PublishRequest is the request body of POST /v1/topics/publish.
@@ -2776,7 +2800,7 @@ type ReadmitMember struct {
 	// The basis of a plan that was reviewed. If the state has moved on since, the change fails
 	// with stale_sequence.
 	Basis string `json:"basis,omitzero"`
-	// Whether to consent to what the plan undoes. Otherwise that fails with would_undo.
+	// Whether to consent to what the plan undoes or deletes. Otherwise that fails with would_undo.
 	Force bool `json:"force,omitzero"`
 }
 
@@ -2837,6 +2861,8 @@ type Reference struct {
 	ReplicasAsked *uint64 `json:"replicas_asked,omitzero"`
 	// When the reference is next re-signed or announced.
 	Next time.Time `json:"next,omitzero"`
+	// What a withdrawal does, or would do in a dry run.
+	Plan *Plan `json:"plan,omitzero"`
 }
 
 // ReferenceHistory is the response to GET /v1/references/history.
@@ -2867,7 +2893,7 @@ type ReferenceRecord struct {
 	Binding string `json:"binding,omitzero"`
 }
 
-// ReferenceRequest is the request body of POST /v1/references/renew and …/withdraw.
+// ReferenceRequest is the request body of POST /v1/references/renew.
 type ReferenceRequest struct {
 	// The name of a reference of this agent.
 	Name string `json:"name"`
@@ -2945,6 +2971,13 @@ type RelayLink struct {
 type RemoveContentRequest struct {
 	// The content identifier.
 	CID string `json:"cid"`
+	// Whether only to work out the change. The result's plan says what it would do.
+	DryRun bool `json:"dry_run,omitzero"`
+	// The basis of a plan that was reviewed. If the state has moved on since, the change fails
+	// with stale_sequence.
+	Basis string `json:"basis,omitzero"`
+	// Whether to consent to what the plan undoes or deletes. Otherwise that fails with would_undo.
+	Force bool `json:"force,omitzero"`
 }
 
 // RemoveFleetRelay is the request body of POST /v1/fleets/relays/remove.
@@ -2958,7 +2991,7 @@ type RemoveFleetRelay struct {
 	// The basis of a plan that was reviewed. If the state has moved on since, the change fails
 	// with stale_sequence.
 	Basis string `json:"basis,omitzero"`
-	// Whether to consent to what the plan undoes. Otherwise that fails with would_undo.
+	// Whether to consent to what the plan undoes or deletes. Otherwise that fails with would_undo.
 	Force bool `json:"force,omitzero"`
 }
 
@@ -2971,7 +3004,7 @@ type RemoveForward struct {
 	// The basis of a plan that was reviewed. If the state has moved on since, the change fails
 	// with stale_sequence.
 	Basis string `json:"basis,omitzero"`
-	// Whether to consent to what the plan undoes. Otherwise that fails with would_undo.
+	// Whether to consent to what the plan undoes or deletes. Otherwise that fails with would_undo.
 	Force bool `json:"force,omitzero"`
 }
 
@@ -2988,7 +3021,7 @@ type RemoveMember struct {
 	// The basis of a plan that was reviewed. If the state has moved on since, the change fails
 	// with stale_sequence.
 	Basis string `json:"basis,omitzero"`
-	// Whether to consent to what the plan undoes. Otherwise that fails with would_undo.
+	// Whether to consent to what the plan undoes or deletes. Otherwise that fails with would_undo.
 	Force bool `json:"force,omitzero"`
 }
 
@@ -3097,7 +3130,7 @@ type RevokeInvitation struct {
 	// The basis of a plan that was reviewed. If the state has moved on since, the change fails
 	// with stale_sequence.
 	Basis string `json:"basis,omitzero"`
-	// Whether to consent to what the plan undoes. Otherwise that fails with would_undo.
+	// Whether to consent to what the plan undoes or deletes. Otherwise that fails with would_undo.
 	Force bool `json:"force,omitzero"`
 }
 
@@ -3108,6 +3141,8 @@ type SaveForward struct {
 	Local string `json:"local"`
 	// Where each connection goes: PEER/SERVICE or tag:TAG/SERVICE.
 	To string `json:"to"`
+	// Whether other users of the machine, and any web page, may use a port on loopback.
+	Shared bool `json:"shared,omitzero"`
 	// Whether it comes from homing up --forward, so that --forward '' removes it.
 	FromFlag bool `json:"from_flag,omitzero"`
 	// Whether only to work out the change. The result's plan says what it would do.
@@ -3115,7 +3150,7 @@ type SaveForward struct {
 	// The basis of a plan that was reviewed. If the state has moved on since, the change fails
 	// with stale_sequence.
 	Basis string `json:"basis,omitzero"`
-	// Whether to consent to what the plan undoes. Otherwise that fails with would_undo.
+	// Whether to consent to what the plan undoes or deletes. Otherwise that fails with would_undo.
 	Force bool `json:"force,omitzero"`
 }
 
@@ -3125,6 +3160,8 @@ type SavedForward struct {
 	Local string `json:"local"`
 	// Where each connection goes.
 	To string `json:"to"`
+	// Whether other users of the machine, and any web page, may use a port on loopback.
+	Shared bool `json:"shared,omitzero"`
 	// How it got into the list.
 	Source ServiceSource `json:"source"`
 	// Why the daemon is not listening. It keeps trying.
@@ -3359,7 +3396,7 @@ type SetPolicy struct {
 	// The basis of a plan that was reviewed. If the state has moved on since, the change fails
 	// with stale_sequence.
 	Basis string `json:"basis,omitzero"`
-	// Whether to consent to what the plan undoes. Otherwise that fails with would_undo.
+	// Whether to consent to what the plan undoes or deletes. Otherwise that fails with would_undo.
 	Force bool `json:"force,omitzero"`
 }
 
@@ -3398,7 +3435,7 @@ type ShareRequest struct {
 	// The basis of a plan that was reviewed. If the state has moved on since, the change fails
 	// with stale_sequence.
 	Basis string `json:"basis,omitzero"`
-	// Whether to consent to what the plan undoes. Otherwise that fails with would_undo.
+	// Whether to consent to what the plan undoes or deletes. Otherwise that fails with would_undo.
 	Force bool `json:"force,omitzero"`
 }
 
@@ -3938,7 +3975,7 @@ type UnexposeRequest struct {
 	// The basis of a plan that was reviewed. If the state has moved on since, the change fails
 	// with stale_sequence.
 	Basis string `json:"basis,omitzero"`
-	// Whether to consent to what the plan undoes. Otherwise that fails with would_undo.
+	// Whether to consent to what the plan undoes or deletes. Otherwise that fails with would_undo.
 	Force bool `json:"force,omitzero"`
 }
 
@@ -3963,6 +4000,19 @@ type Version struct {
 	Version string `json:"version"`
 	// The major version of the local API.
 	APIMajor int `json:"api_major"`
+}
+
+// WithdrawRequest is the request body of POST /v1/references/withdraw.
+type WithdrawRequest struct {
+	// The name of a reference of this agent.
+	Name string `json:"name"`
+	// Whether only to work out the change. The result's plan says what it would do.
+	DryRun bool `json:"dry_run,omitzero"`
+	// The basis of a plan that was reviewed. If the state has moved on since, the change fails
+	// with stale_sequence.
+	Basis string `json:"basis,omitzero"`
+	// Whether to consent to what the plan undoes or deletes. Otherwise that fails with would_undo.
+	Force bool `json:"force,omitzero"`
 }
 
 // WithheldMembership is a membership of an earlier key, which this agent does not use until it

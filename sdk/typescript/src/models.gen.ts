@@ -27,7 +27,8 @@ export interface AddFleetRelay {
   /** The `basis` of a plan that was reviewed. If the state has moved on since, the change fails with
    * `stale_sequence`. */
   basis?: string | null;
-  /** Whether to consent to what the plan `undoes`. Otherwise that fails with `would_undo`. */
+  /** Whether to consent to what the plan `undoes` or `deletes`. Otherwise that fails with
+   * `would_undo`. */
   force?: boolean;
 }
 
@@ -159,7 +160,8 @@ export interface ApplyUpdate {
   /** The `basis` of a plan that was reviewed. If the state has moved on since, the change fails with
    * `stale_sequence`. */
   basis?: string | null;
-  /** Whether to consent to what the plan `undoes`. Otherwise that fails with `would_undo`. */
+  /** Whether to consent to what the plan `undoes` or `deletes`. Otherwise that fails with
+   * `would_undo`. */
   force?: boolean;
 }
 
@@ -187,7 +189,8 @@ export interface ApproveRequest {
   /** The `basis` of a plan that was reviewed. If the state has moved on since, the change fails with
    * `stale_sequence`. */
   basis?: string | null;
-  /** Whether to consent to what the plan `undoes`. Otherwise that fails with `would_undo`. */
+  /** Whether to consent to what the plan `undoes` or `deletes`. Otherwise that fails with
+   * `would_undo`. */
   force?: boolean;
 }
 
@@ -218,7 +221,8 @@ export interface AssignMember {
   /** The `basis` of a plan that was reviewed. If the state has moved on since, the change fails with
    * `stale_sequence`. */
   basis?: string | null;
-  /** Whether to consent to what the plan `undoes`. Otherwise that fails with `would_undo`. */
+  /** Whether to consent to what the plan `undoes` or `deletes`. Otherwise that fails with
+   * `would_undo`. */
   force?: boolean;
 }
 
@@ -417,6 +421,8 @@ export interface Call {
   error?: string | null;
   /** The code of the server's JSON-RPC error, or its gRPC status. */
   rpc_code?: number | null;
+  /** Whether other callers' tasks were taken out of the answer. */
+  tasks_removed?: boolean;
   /** The grant or rule that decided, such as `research rule 3`. */
   rule?: string | null;
   /** The bytes that this agent received. */
@@ -551,7 +557,8 @@ export interface CloseInvitation {
   /** The `basis` of a plan that was reviewed. If the state has moved on since, the change fails with
    * `stale_sequence`. */
   basis?: string | null;
-  /** Whether to consent to what the plan `undoes`. Otherwise that fails with `would_undo`. */
+  /** Whether to consent to what the plan `undoes` or `deletes`. Otherwise that fails with
+   * `would_undo`. */
   force?: boolean;
 }
 
@@ -567,7 +574,8 @@ export interface CompactFleet {
   /** The `basis` of a plan that was reviewed. If the state has moved on since, the change fails with
    * `stale_sequence`. */
   basis?: string | null;
-  /** Whether to consent to what the plan `undoes`. Otherwise that fails with `would_undo`. */
+  /** Whether to consent to what the plan `undoes` or `deletes`. Otherwise that fails with
+   * `would_undo`. */
   force?: boolean;
 }
 
@@ -645,7 +653,8 @@ export interface CreateFleet {
   /** The `basis` of a plan that was reviewed. If the state has moved on since, the change fails with
    * `stale_sequence`. */
   basis?: string | null;
-  /** Whether to consent to what the plan `undoes`. Otherwise that fails with `would_undo`. */
+  /** Whether to consent to what the plan `undoes` or `deletes`. Otherwise that fails with
+   * `would_undo`. */
   force?: boolean;
 }
 
@@ -936,7 +945,8 @@ export interface EndShare {
   /** The `basis` of a plan that was reviewed. If the state has moved on since, the change fails with
    * `stale_sequence`. */
   basis?: string | null;
-  /** Whether to consent to what the plan `undoes`. Otherwise that fails with `would_undo`. */
+  /** Whether to consent to what the plan `undoes` or `deletes`. Otherwise that fails with
+   * `would_undo`. */
   force?: boolean;
 }
 
@@ -1057,7 +1067,8 @@ export interface ExposeRequest {
   /** The `basis` of a plan that was reviewed. If the state has moved on since, the change fails with
    * `stale_sequence`. */
   basis?: string | null;
-  /** Whether to consent to what the plan `undoes`. Otherwise that fails with `would_undo`. */
+  /** Whether to consent to what the plan `undoes` or `deletes`. Otherwise that fails with
+   * `would_undo`. */
   force?: boolean;
 }
 
@@ -1093,7 +1104,8 @@ export interface ExtendInvitation {
   /** The `basis` of a plan that was reviewed. If the state has moved on since, the change fails with
    * `stale_sequence`. */
   basis?: string | null;
-  /** Whether to consent to what the plan `undoes`. Otherwise that fails with `would_undo`. */
+  /** Whether to consent to what the plan `undoes` or `deletes`. Otherwise that fails with
+   * `would_undo`. */
   force?: boolean;
 }
 
@@ -1110,7 +1122,8 @@ export interface ExtendShare {
   /** The `basis` of a plan that was reviewed. If the state has moved on since, the change fails with
    * `stale_sequence`. */
   basis?: string | null;
-  /** Whether to consent to what the plan `undoes`. Otherwise that fails with `would_undo`. */
+  /** Whether to consent to what the plan `undoes` or `deletes`. Otherwise that fails with
+   * `would_undo`. */
   force?: boolean;
 }
 
@@ -1701,7 +1714,8 @@ export interface HandshakeRequest {
   /** The `basis` of a plan that was reviewed. If the state has moved on since, the change fails with
    * `stale_sequence`. */
   basis?: string | null;
-  /** Whether to consent to what the plan `undoes`. Otherwise that fails with `would_undo`. */
+  /** Whether to consent to what the plan `undoes` or `deletes`. Otherwise that fails with
+   * `would_undo`. */
   force?: boolean;
 }
 
@@ -1777,6 +1791,8 @@ export interface InboxMessage {
   json?: unknown;
   /** The attachment of a file message. */
   file?: ReceivedFile | null;
+  /** For a `gap`, the number of the sender's events that this subscriber will not get. */
+  missed?: number | null;
 }
 
 /** A stream that a peer has opened. */
@@ -1923,7 +1939,8 @@ export interface InviteRequest {
   /** The `basis` of a plan that was reviewed. If the state has moved on since, the change fails with
    * `stale_sequence`. */
   basis?: string | null;
-  /** Whether to consent to what the plan `undoes`. Otherwise that fails with `would_undo`. */
+  /** Whether to consent to what the plan `undoes` or `deletes`. Otherwise that fails with
+   * `would_undo`. */
   force?: boolean;
 }
 
@@ -1974,7 +1991,8 @@ export interface JoinFleet {
   /** The `basis` of a plan that was reviewed. If the state has moved on since, the change fails with
    * `stale_sequence`. */
   basis?: string | null;
-  /** Whether to consent to what the plan `undoes`. Otherwise that fails with `would_undo`. */
+  /** Whether to consent to what the plan `undoes` or `deletes`. Otherwise that fails with
+   * `would_undo`. */
   force?: boolean;
 }
 
@@ -1984,6 +2002,14 @@ export interface KeepReference {
   reference: string;
   /** Whether to keep announcing the reference. */
   keep: boolean;
+  /** Whether only to work out the change. The result's `plan` says what it would do. */
+  dry_run?: boolean;
+  /** The `basis` of a plan that was reviewed. If the state has moved on since, the change fails with
+   * `stale_sequence`. */
+  basis?: string | null;
+  /** Whether to consent to what the plan `undoes` or `deletes`. Otherwise that fails with
+   * `would_undo`. */
+  force?: boolean;
 }
 
 /** The request body of `POST /v1/topics/keep`. */
@@ -1992,6 +2018,8 @@ export interface KeepRequest {
   topic: string;
   /** Whether events published while the subscriber is offline are delivered later. */
   keep: boolean;
+  /** The peer whose subscription to this agent's events ends, in place of this agent's own. */
+  subscriber?: string | null;
 }
 
 /** A peer that was asked to keep announcing a reference. */
@@ -2109,7 +2137,8 @@ export interface LeaveFleet {
   /** The `basis` of a plan that was reviewed. If the state has moved on since, the change fails with
    * `stale_sequence`. */
   basis?: string | null;
-  /** Whether to consent to what the plan `undoes`. Otherwise that fails with `would_undo`. */
+  /** Whether to consent to what the plan `undoes` or `deletes`. Otherwise that fails with
+   * `would_undo`. */
   force?: boolean;
 }
 
@@ -2269,7 +2298,8 @@ export interface OfferRequest {
   /** The `basis` of a plan that was reviewed. If the state has moved on since, the change fails with
    * `stale_sequence`. */
   basis?: string | null;
-  /** Whether to consent to what the plan `undoes`. Otherwise that fails with `would_undo`. */
+  /** Whether to consent to what the plan `undoes` or `deletes`. Otherwise that fails with
+   * `would_undo`. */
   force?: boolean;
 }
 
@@ -2300,6 +2330,8 @@ export interface OutboxList {
   schema: "homing.outbox/v1";
   /** The messages. */
   messages: Array<OutboxMessage>;
+  /** The messages that expired or were given up. Each stays until it is cancelled. */
+  failed: Array<OutboxMessage>;
 }
 
 /** An outgoing message. */
@@ -2445,7 +2477,8 @@ export interface PeerRequest {
   /** The `basis` of a plan that was reviewed. If the state has moved on since, the change fails with
    * `stale_sequence`. */
   basis?: string | null;
-  /** Whether to consent to what the plan `undoes`. Otherwise that fails with `would_undo`. */
+  /** Whether to consent to what the plan `undoes` or `deletes`. Otherwise that fails with
+   * `would_undo`. */
   force?: boolean;
 }
 
@@ -2577,6 +2610,8 @@ export interface Plan {
   cuts: Array<string>;
   /** The earlier changes that it takes back, which needs `force`. */
   undoes: Array<string>;
+  /** The data of which it may delete the last copy, which needs `force` too. */
+  deletes: Array<string>;
   /** Likely mistakes and side effects. */
   warnings: Array<string>;
   /** Limits of the change's effect. */
@@ -2720,8 +2755,13 @@ export interface PublishContent {
   keepers?: Array<string> | null;
   /** How many members of each tag must have a copy; without it, two do if they can. */
   copies?: number | null;
-  /** Whether to sign the version, and to respond, only once the keepers have it on disk. */
+  /** Whether to fail if the reference has no keepers. If it has any, the version is signed only once
+   * they have it on disk. */
   wait?: boolean;
+  /** Whether to publish at once, before the keepers have their copies. */
+  no_wait?: boolean;
+  /** Whether a folder without files may replace an earlier version. */
+  force?: boolean;
   /** The names, paths or patterns to leave out of a folder, such as `.git` or `*.log`. */
   exclude?: Array<string>;
 }
@@ -2764,6 +2804,8 @@ export interface PublishReference {
   ttl_s?: number | null;
   /** The agents and tags that keep the reference and its content; `null` keeps the previous list. */
   keepers?: Array<string> | null;
+  /** Whether to publish at once, before the keepers have their copies. */
+  no_wait?: boolean;
 }
 
 /** The request body of `POST /v1/topics/publish`. */
@@ -2818,7 +2860,8 @@ export interface ReadmitMember {
   /** The `basis` of a plan that was reviewed. If the state has moved on since, the change fails with
    * `stale_sequence`. */
   basis?: string | null;
-  /** Whether to consent to what the plan `undoes`. Otherwise that fails with `would_undo`. */
+  /** Whether to consent to what the plan `undoes` or `deletes`. Otherwise that fails with
+   * `would_undo`. */
   force?: boolean;
 }
 
@@ -2880,6 +2923,8 @@ export interface Reference {
   replicas_asked: number | null;
   /** When the reference is next re-signed or announced. */
   next: string | null;
+  /** What a withdrawal does, or would do in a dry run. */
+  plan?: Plan | null;
 }
 
 /** The response to `GET /v1/references/history`. */
@@ -2913,7 +2958,7 @@ export interface ReferenceRecord {
   binding: string | null;
 }
 
-/** The request body of `POST /v1/references/renew` and `…/withdraw`. */
+/** The request body of `POST /v1/references/renew`. */
 export interface ReferenceRequest {
   /** The name of a reference of this agent. */
   name: string;
@@ -2992,6 +3037,14 @@ export interface RelayLink {
 export interface RemoveContentRequest {
   /** The content identifier. */
   cid: string;
+  /** Whether only to work out the change. The result's `plan` says what it would do. */
+  dry_run?: boolean;
+  /** The `basis` of a plan that was reviewed. If the state has moved on since, the change fails with
+   * `stale_sequence`. */
+  basis?: string | null;
+  /** Whether to consent to what the plan `undoes` or `deletes`. Otherwise that fails with
+   * `would_undo`. */
+  force?: boolean;
 }
 
 /** The request body of `POST /v1/fleets/relays/remove`. */
@@ -3005,7 +3058,8 @@ export interface RemoveFleetRelay {
   /** The `basis` of a plan that was reviewed. If the state has moved on since, the change fails with
    * `stale_sequence`. */
   basis?: string | null;
-  /** Whether to consent to what the plan `undoes`. Otherwise that fails with `would_undo`. */
+  /** Whether to consent to what the plan `undoes` or `deletes`. Otherwise that fails with
+   * `would_undo`. */
   force?: boolean;
 }
 
@@ -3018,7 +3072,8 @@ export interface RemoveForward {
   /** The `basis` of a plan that was reviewed. If the state has moved on since, the change fails with
    * `stale_sequence`. */
   basis?: string | null;
-  /** Whether to consent to what the plan `undoes`. Otherwise that fails with `would_undo`. */
+  /** Whether to consent to what the plan `undoes` or `deletes`. Otherwise that fails with
+   * `would_undo`. */
   force?: boolean;
 }
 
@@ -3035,7 +3090,8 @@ export interface RemoveMember {
   /** The `basis` of a plan that was reviewed. If the state has moved on since, the change fails with
    * `stale_sequence`. */
   basis?: string | null;
-  /** Whether to consent to what the plan `undoes`. Otherwise that fails with `would_undo`. */
+  /** Whether to consent to what the plan `undoes` or `deletes`. Otherwise that fails with
+   * `would_undo`. */
   force?: boolean;
 }
 
@@ -3147,7 +3203,8 @@ export interface RevokeInvitation {
   /** The `basis` of a plan that was reviewed. If the state has moved on since, the change fails with
    * `stale_sequence`. */
   basis?: string | null;
-  /** Whether to consent to what the plan `undoes`. Otherwise that fails with `would_undo`. */
+  /** Whether to consent to what the plan `undoes` or `deletes`. Otherwise that fails with
+   * `would_undo`. */
   force?: boolean;
 }
 
@@ -3158,6 +3215,8 @@ export interface SaveForward {
   local: string;
   /** Where each connection goes: `PEER/SERVICE` or `tag:TAG/SERVICE`. */
   to: string;
+  /** Whether other users of the machine, and any web page, may use a port on loopback. */
+  shared?: boolean;
   /** Whether it comes from `homing up --forward`, so that `--forward ''` removes it. */
   from_flag?: boolean;
   /** Whether only to work out the change. The result's `plan` says what it would do. */
@@ -3165,7 +3224,8 @@ export interface SaveForward {
   /** The `basis` of a plan that was reviewed. If the state has moved on since, the change fails with
    * `stale_sequence`. */
   basis?: string | null;
-  /** Whether to consent to what the plan `undoes`. Otherwise that fails with `would_undo`. */
+  /** Whether to consent to what the plan `undoes` or `deletes`. Otherwise that fails with
+   * `would_undo`. */
   force?: boolean;
 }
 
@@ -3175,6 +3235,8 @@ export interface SavedForward {
   local: string;
   /** Where each connection goes. */
   to: string;
+  /** Whether other users of the machine, and any web page, may use a port on loopback. */
+  shared?: boolean;
   /** How it got into the list. */
   source: ServiceSource;
   /** Why the daemon is not listening. It keeps trying. */
@@ -3410,7 +3472,8 @@ export interface SetPolicy {
   /** The `basis` of a plan that was reviewed. If the state has moved on since, the change fails with
    * `stale_sequence`. */
   basis?: string | null;
-  /** Whether to consent to what the plan `undoes`. Otherwise that fails with `would_undo`. */
+  /** Whether to consent to what the plan `undoes` or `deletes`. Otherwise that fails with
+   * `would_undo`. */
   force?: boolean;
 }
 
@@ -3449,7 +3512,8 @@ export interface ShareRequest {
   /** The `basis` of a plan that was reviewed. If the state has moved on since, the change fails with
    * `stale_sequence`. */
   basis?: string | null;
-  /** Whether to consent to what the plan `undoes`. Otherwise that fails with `would_undo`. */
+  /** Whether to consent to what the plan `undoes` or `deletes`. Otherwise that fails with
+   * `would_undo`. */
   force?: boolean;
 }
 
@@ -3995,7 +4059,8 @@ export interface UnexposeRequest {
   /** The `basis` of a plan that was reviewed. If the state has moved on since, the change fails with
    * `stale_sequence`. */
   basis?: string | null;
-  /** Whether to consent to what the plan `undoes`. Otherwise that fails with `would_undo`. */
+  /** Whether to consent to what the plan `undoes` or `deletes`. Otherwise that fails with
+   * `would_undo`. */
   force?: boolean;
 }
 
@@ -4021,6 +4086,20 @@ export interface Version {
   version: string;
   /** The major version of the local API. */
   api_major: number;
+}
+
+/** The request body of `POST /v1/references/withdraw`. */
+export interface WithdrawRequest {
+  /** The name of a reference of this agent. */
+  name: string;
+  /** Whether only to work out the change. The result's `plan` says what it would do. */
+  dry_run?: boolean;
+  /** The `basis` of a plan that was reviewed. If the state has moved on since, the change fails with
+   * `stale_sequence`. */
+  basis?: string | null;
+  /** Whether to consent to what the plan `undoes` or `deletes`. Otherwise that fails with
+   * `would_undo`. */
+  force?: boolean;
 }
 
 /** A membership of an earlier key, which this agent does not use until it is confirmed. */
@@ -4071,6 +4150,7 @@ export type BodyKind =
   | "json"
   | "file"
   | "event"
+  | "gap"
   | (string & {});
 
 /** The kinds of call. A stream has a record, and so has each request on it. */

@@ -486,7 +486,7 @@ export interface Operations {
   };
   /** Withdraw a reference permanently */
   withdraw_reference: {
-    input: models.ReferenceRequest;
+    input: models.WithdrawRequest;
     result: models.Reference;
   };
   /** Start or stop announcing another agent's reference */
@@ -522,7 +522,10 @@ export interface Operations {
   };
   /** List this agent's fleets */
   fleets: {
-    input: Record<string, never>;
+    input: {
+      /** Asks no relay, and counts no members. */
+      brief?: boolean;
+    };
     result: models.FleetList;
   };
   /** Create a fleet with this agent as its first member */

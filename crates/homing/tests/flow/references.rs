@@ -140,7 +140,7 @@ fn a_reference_can_be_exported_and_withdrawn() {
     // The output warns about an untrusted keeper.
     let stranger = agent("stranger", &url);
     let id = stranger.node_id();
-    let asked = a.run(&["publish", "model", FIRST, "--keepers", &id]);
+    let asked = a.run(&["publish", "model", FIRST, "--keepers", &id, "--no-wait"]);
     assert!(asked.stdout.contains("skipped because it is not trusted"), "{asked:?}");
     a.json(&["publish", "model", FIRST, "--keepers", "agent-b"]);
 

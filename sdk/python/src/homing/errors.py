@@ -228,7 +228,7 @@ class StaleSequence(Error):
 
 
 class WouldUndo(Error):
-    """The change would undo others and needs confirmation."""
+    """The change would undo others or delete data, and needs consent."""
 
     code = "would_undo"
 

@@ -236,6 +236,7 @@ BodyKind = Literal[
     "json",
     "file",
     "event",
+    "gap",
 ]
 """The type of a message body."""
 
@@ -794,6 +795,8 @@ class Call(Model):
     """The code of the error, such as `policy_denied`."""
     rpc_code: int | None = None
     """The code of the server's JSON-RPC error, or its gRPC status."""
+    tasks_removed: bool = False
+    """Whether other callers' tasks were taken out of the answer."""
     rule: str | None = None
     """The grant or rule that decided, such as `research rule 3`."""
     received_bytes: int
@@ -2018,6 +2021,8 @@ class InboxMessage(Model):
     """The body of a JSON message."""
     file: ReceivedFile | None = None
     """The attachment of a file message."""
+    missed: int | None = None
+    """For a `gap`, the number of the sender's events that this subscriber will not get."""
 
 
 @dataclasses.dataclass(frozen=True, kw_only=True)
@@ -2460,6 +2465,8 @@ class OutboxList(Model):
     schema = "homing.outbox/v1"
     messages: list[OutboxMessage]
     """The messages."""
+    failed: list[OutboxMessage]
+    """The messages that expired or were given up. Each stays until it is cancelled."""
 
 
 @dataclasses.dataclass(frozen=True, kw_only=True)
@@ -2744,6 +2751,8 @@ class Plan(Model):
     """What is in use, and is cut off or deleted."""
     undoes: list[str]
     """The earlier changes that it takes back, which needs `force`."""
+    deletes: list[str]
+    """The data of which it may delete the last copy, which needs `force` too."""
     warnings: list[str]
     """Likely mistakes and side effects."""
     notes: list[str]
@@ -2973,6 +2982,8 @@ class Reference(Model):
     """The number of DHT nodes that it was sent to."""
     next: datetime | None = None
     """When the reference is next re-signed or announced."""
+    plan: Plan | None = None
+    """What a withdrawal does, or would do in a dry run."""
 
 
 @dataclasses.dataclass(frozen=True, kw_only=True)
@@ -3172,6 +3183,8 @@ class SavedForward(Model):
     """Where the daemon listens."""
     to: str
     """Where each connection goes."""
+    shared: bool = False
+    """Whether other users of the machine, and any web page, may use a port on loopback."""
     source: ServiceSource
     """How it got into the list."""
     error: ApiError | None = None

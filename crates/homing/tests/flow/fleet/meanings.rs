@@ -5,8 +5,7 @@ use serde_json::Value;
 
 use super::checkpoints::{Lab, has_whole};
 use super::{
-    Fleet, LOOPBACK, expose_echo, invite, member, open, ping, said, set_policy, text, until_open,
-    write,
+    Fleet, LOOPBACK, expose_echo, invite, member, open, ping, set_policy, text, until_open, write,
 };
 use crate::support::{Home, agent, binary};
 
