@@ -20,15 +20,13 @@ func (c *Client) Content(ctx context.Context) (ContentList, error) {
 	return get[ContentList](ctx, c, "/v1/content")
 }
 
-// Consent allows an operation to do what it would otherwise refuse with would_undo.
-type Consent int
+// RemoveContent deletes stored content, unless that may be the last copy of a reference's.
+func (c *Client) RemoveContent(ctx context.Context, cid string) (Done, error) {
+	return c.Remove(ctx, RemoveContentRequest{CID: cid})
+}
 
-// DeleteLastCopy is the consent to delete what may be the last copy of a reference's content.
-const DeleteLastCopy Consent = 1
-
-// RemoveContent deletes stored content.
-func (c *Client) RemoveContent(ctx context.Context, cid string, consent ...Consent) (Done, error) {
-	request := RemoveContentRequest{CID: cid, Force: len(consent) > 0}
+// Remove works like RemoveContent. With Force, it deletes a last copy too.
+func (c *Client) Remove(ctx context.Context, request RemoveContentRequest) (Done, error) {
 	return post[Done](ctx, c, "/v1/content/rm", request)
 }
 

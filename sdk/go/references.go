@@ -39,15 +39,23 @@ func (c *Client) RenewReference(ctx context.Context, name string) (Reference, er
 	return post[Reference](ctx, c, "/v1/references/renew", ReferenceRequest{Name: name})
 }
 
-// WithdrawReference withdraws a reference permanently.
-func (c *Client) WithdrawReference(ctx context.Context, name string, consent ...Consent) (Reference, error) {
-	request := WithdrawRequest{Name: name, Force: len(consent) > 0}
+// WithdrawReference withdraws a reference permanently, unless that deletes its content.
+func (c *Client) WithdrawReference(ctx context.Context, name string) (Reference, error) {
+	return c.Withdraw(ctx, WithdrawRequest{Name: name})
+}
+
+// Withdraw works like WithdrawReference. With Force, it deletes the content here and at the keepers.
+func (c *Client) Withdraw(ctx context.Context, request WithdrawRequest) (Reference, error) {
 	return post[Reference](ctx, c, "/v1/references/withdraw", request)
 }
 
-// KeepReference starts or stops announcing another agent's reference.
-func (c *Client) KeepReference(ctx context.Context, reference string, keep bool, consent ...Consent) (Done, error) {
-	request := KeepReference{Reference: reference, Keep: keep, Force: len(consent) > 0}
+// KeepReference starts or stops keeping another agent's reference, unless that deletes its content.
+func (c *Client) KeepReference(ctx context.Context, reference string, keep bool) (Done, error) {
+	return c.Keep(ctx, KeepReference{Reference: reference, Keep: keep})
+}
+
+// Keep works like KeepReference. With Force, stopping deletes the content here.
+func (c *Client) Keep(ctx context.Context, request KeepReference) (Done, error) {
 	return post[Done](ctx, c, "/v1/references/keep", request)
 }
 

@@ -94,7 +94,7 @@ class ContentOperations(Operations):
     async def keep_reference(
         self, reference: str, keep: bool = True, **apply: Unpack[Apply]
     ) -> models.Done:
-        """Starts or stops keeping another agent's reference. To delete its content needs `force`."""
+        """Starts or stops keeping another agent's reference. Deleting content needs `force`."""
         request = post("/v1/references/keep", reference=reference, keep=keep, **apply)
         return await self._call(models.Done, request)
 
