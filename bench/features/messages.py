@@ -9,9 +9,9 @@ from pathlib import Path
 from statistics import quantiles
 from typing import Any
 
-from clients import Api, Redis, post
-
 from homing.testing import Agent
+
+from clients import Api, Redis, post
 
 SECONDS = 3
 PACE = 1_000

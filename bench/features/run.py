@@ -1,8 +1,9 @@
 """Times each feature through each interface, beside a baseline: `cargo xtask bench features`.
 
-Two daemons of $HOMING_BIN run on loopback, and `redis-server` must be installed. A cell is the wait for
-one operation in ms, as the median of the rounds, in which the interfaces take turns. The drivers in Go
-and TypeScript read lines of `FEATURE BYTES COUNT`, and answer with the seconds that those took.
+Two daemons of $HOMING_BIN run on loopback, and `redis-server` must be installed. A cell is the wait
+for one operation in ms, as the median of the rounds, in which the interfaces take turns. The
+drivers in Go and TypeScript read lines of `FEATURE BYTES COUNT`, and answer with the seconds that
+those took.
 """
 
 import http.client
@@ -15,11 +16,11 @@ from contextlib import ExitStack
 from pathlib import Path
 from statistics import median
 
-import messages
-from clients import Api, Mcp, Redis, post
-
 import homing.sync
 from homing.testing import Agent, Mesh
+
+import messages
+from clients import Api, Mcp, Redis, post
 
 HERE = Path(__file__).parent
 ROUNDS = 3
@@ -240,7 +241,7 @@ def main() -> None:
         }
 
         print(f"{'ms':20}" + "".join(f"{name:>11}" for name in interfaces))
-        for feature, size in [(feature, size) for feature in SIZES for size in SIZES[feature]]:
+        for feature, size in [(name, size) for name in SIZES for size in SIZES[name]]:
             count = LARGE_COUNT if size >= LARGE_BYTES else COUNT
             samples: dict[str, list[float]] = {name: [] for name in interfaces}
             for _ in range(ROUNDS):

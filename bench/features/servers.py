@@ -1,7 +1,7 @@
 """The programs behind the worker's services, which cost next to nothing.
 
-`servers.py web` prints its port, and answers POSTs: A2A's `SendMessage` at /a2a, and anything else with
-its length. `servers.py mcp` is a server on stdio with one tool, `count`.
+`servers.py web` prints its port, and answers POSTs: A2A's `SendMessage` at /a2a, and anything else
+with its length. `servers.py mcp` is a server on stdio with one tool, `count`.
 """
 
 import json
