@@ -62,7 +62,7 @@ impl Interface<'_> {
     /// # Errors
     /// If it is neither that nor an absolute URL.
     pub fn address(&self) -> Result<url::Url, url::ParseError> {
-        if self.binding == "GRPC" && !self.url.contains("://") {
+        if self.binding == "GRPC" && !self.url.contains('/') {
             return format!("grpc://{}", self.url).parse();
         }
         self.url.parse()
