@@ -179,8 +179,8 @@ items! {
     "fleet_name_taken" Warning after 0, None,
         "this agent's name belongs to another fleet member",
         "a standby with that member's invitation or tags gets it when that member stops; otherwise \
-         rename this agent: " HOMING " restart --hostname NAME; or have the administrator hand the \
-         name over: homing fleet rename NODE_ID NAME";
+         rename this agent: " HOMING " restart --hostname NAME; or, on the machine with the \
+         fleet key, hand the name over: homing fleet rename NODE_ID NAME";
     "hostname_unused" Info after 0, None,
         "this agent has another name in its fleet",
         "to change that, on the machine with the fleet key: homing fleet rename AGENT NAME";
