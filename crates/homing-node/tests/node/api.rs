@@ -103,6 +103,8 @@ async fn no_operation_ignores_a_query_parameter_or_a_property() {
                 "target" => serde_json::json!({"kind": "url", "url": "http://a"}),
                 "relay" => "https://relay.test/".into(),
                 "lifetime_s" => 1.into(),
+                "keep" => true.into(),
+                "cid" => "bafkr4ifpcne3t5pzugtkaqcn5i3nzskjtpfslsnnyejlpte2spfoihzsmi".into(),
                 _ => "a".into(),
             };
         };

@@ -221,7 +221,7 @@ fn a_users_file_in_the_way_stops_the_whole_fetch_unless_it_is_equal_or_forced() 
 }
 
 #[test]
-fn an_edit_is_replaced_by_the_next_version_but_never_just_deleted() {
+fn an_edit_is_replaced_only_by_force_and_never_just_deleted() {
     let bench = Bench::new();
     let first = bench.publish(&files(&[("dropped", "1"), ("state", "1"), ("weights", "w")]));
     bench.place(first, false).unwrap();
@@ -235,7 +235,12 @@ fn an_edit_is_replaced_by_the_next_version_but_never_just_deleted() {
             .read(it.cid, it.size)
             .is_ok())
     );
-    bench.place(bench.publish(&files(&[("state", "2"), ("weights", "w")])), false).unwrap();
+
+    let second = bench.publish(&files(&[("state", "2"), ("weights", "w")]));
+    assert_eq!(bench.place(second, false).unwrap_err().code, Code::AlreadyExists);
+    assert_eq!(fs::read_to_string(bench.path("out/state")).unwrap(), "edited");
+
+    bench.place(second, true).unwrap();
     assert_eq!(
         read(&bench.path("out")),
         files(&[("dropped", "edited"), ("state", "2"), ("weights", "w")])

@@ -265,8 +265,11 @@ fn a_short_history_with_a_full_queue_and_an_edit() {
 
 #[test]
 fn seeded_histories_lose_nothing_unreported() {
-    for seed in [1, 2] {
-        println!("seed {seed}");
-        run(draw(seed, 24));
-    }
+    // A save waits a minute for a keeper that is off, so the histories run side by side.
+    std::thread::scope(|scope| {
+        for seed in [1, 2] {
+            let history = std::thread::Builder::new().name(format!("seed {seed}"));
+            history.spawn_scoped(scope, move || run(draw(seed, 24))).unwrap();
+        }
+    });
 }

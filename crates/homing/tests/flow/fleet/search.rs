@@ -60,7 +60,7 @@ fn exchange(mut to: impl Read + Write, headers: &str, target: &str, body: Option
 fn foreigner(fleet: &Fleet) -> Home {
     let founder = agent("boss", &fleet.url);
     founder.json(&["fleet", "create", "other"]);
-    member("gpu-9", &invite(&founder, &[]))
+    member("gpu-9", &text(&founder.json(&["fleet", "invite", "other"])["token"]))
 }
 
 fn publish_card(home: &Home) {

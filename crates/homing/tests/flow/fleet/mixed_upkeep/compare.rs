@@ -184,8 +184,8 @@ impl History {
         let file = self.drive.path("weights").display().to_string();
         std::fs::write(&file, format!("version {}", self.versions.len())).unwrap();
         let mut command = [&["publish", name_of(reference), "--file", &file], flags].concat();
-        if !self.model.must_keep(reference).is_empty() {
-            command.push("--wait");
+        if self.model.must_keep(reference).is_empty() {
+            command.push("--no-wait");
         }
         let value = text(&self.home(SERVER).until_ok(&command)["value"]);
         let cid = value.rsplit('/').next().unwrap().to_owned();
@@ -199,7 +199,8 @@ impl History {
     pub(super) fn resume(&self) {
         let file = self.drive.path("resumed").display().to_string();
         for (number, version) in self.versions.iter().enumerate().rev().take(2) {
-            self.home(SERVER).until_ok(&["fetch", name_of(version.reference), "-o", &file]);
+            let name = name_of(version.reference);
+            self.home(SERVER).until_ok(&["fetch", name, "-o", &file, "--force"]);
             let found = std::fs::read_to_string(&file).unwrap();
             assert_eq!(found, format!("version {number}"), "{}", self.place);
         }
