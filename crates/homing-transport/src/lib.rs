@@ -146,21 +146,28 @@ impl Transport {
     ) -> Result<(Self, mpsc::Receiver<TransportEvent>), TransportError> {
         let RelayPlan { fleet_passes, fleet_relays, own, public } = plan;
         let (events, receiver) = mpsc::channel(limits::EVENTS_MAX);
+
+        // The book says how each relay's certificate is verified.
         let mut book = RelayBook::new(&config.relays)?;
         (book.proxy, book.own) = (config.proxy.clone(), own);
         book.public = public;
         let book = Arc::new(book);
 
+        // A door is an iroh endpoint. A node that hides its addresses gives strangers a second,
+        // relay-only door, so the number of keys depends on whether there is any relay.
         let has_relays = config.relays.iter().chain(fleet_relays.iter().flatten()).next().is_some();
         let keys = DoorKey::generate(&config, has_relays);
         let passes = FleetPasses::new(fleet_passes);
         let relays = Arc::new(Relays::new(book.clone(), &keys, fleet_relays, passes));
 
-        // iroh knows only the relay on the loopback port, so the doors need its address.
+        // We connect to the real relays ourselves. iroh knows only one, a loopback port that leads
+        // to them, so that port is bound before the doors are opened.
         let (loopback, listener) = Loopback::bind().await?;
         let detours = detour::table::Detours::default();
         let doors = Doors::open(&config, &book, &loopback, &keys, detours.selector.clone()).await?;
 
+        // Nothing can fail from here on, so tasks may start. Those that carry relayed packets are
+        // kept apart, because they have to outlast the others when the transport closes.
         let (tasks, carriers) = (Arc::new(Tasks::default()), Arc::new(Tasks::default()));
         carriers.spawn(loopback.clone().serve(listener, relays.clone()));
 
@@ -192,11 +199,15 @@ impl Transport {
         facts::spawn(&shared, &config, &tasks);
         tasks.spawn(pauses::run());
 
+        // The connections to the relays, and the discovery of our external address, both have to
+        // hear when the network changes.
         let (notifier, changes) = watch::channel(None);
         tasks.spawn(network_watch::run(shared.clone(), notifier));
         carriers.spawn(shared.relays.clone().connect(changes.clone()));
         relays::report::spawn(&shared, &tasks);
         tasks.spawn(discovery::run(shared.clone(), changes));
+
+        // A public node may have hundreds of links, so it sends their keep-alives in batches.
         if config.public {
             tasks.spawn(keep_alive::run(shared.clone()));
         }

@@ -91,11 +91,16 @@ pub(super) fn is_usable(now: Wall, fleet: &FleetView) -> bool {
 }
 
 impl Applicant {
-    /// Runs until the agent stops. The application that it started with may have a token in memory.
+    /// Checks each saved application again and again, and applies where a membership is missing.
+    /// Runs until the agent stops.
+    ///
+    /// `first` is the application that the agent started with, and its attempts so far. It is
+    /// passed in because it may have a token that is only in memory.
     pub(super) async fn run(self, first: Option<(Application, Attempts)>) {
         let mut activity = self.monitor.dialer.fleet_activity.subscribe();
         let mut all = BTreeMap::<FleetId, Attempts>::new();
-        // The fleet for which the start has got no membership.
+
+        // If the start has ended without a membership, `awaited` is that fleet until one arrives.
         let mut awaited = None;
         let first = first.map(|(application, attempts)| {
             let fleet = application.code.ledger().id();
@@ -106,6 +111,9 @@ impl Applicant {
 
         let mut had_news = true;
         loop {
+            // An agent that is outside a fleet checks at a short interval. A member waits for news
+            // of its fleets or for the idle interval, and pauses after news so that a burst of it
+            // does not cause a check for each item.
             let is_outside = all.values().any(|attempts| attempts.cause().is_some());
             if had_news || is_outside {
                 tokio::time::sleep(CHECK_INTERVAL).await;
@@ -121,12 +129,16 @@ impl Applicant {
                 if self.advance(&application, &mut attempts, false).await.is_err() {
                     return;
                 }
+
+                // A membership that a relay returns late has yet to get this start's name or newer
+                // join code. `keep` sees to that, and is repeated until it finds the membership.
                 if awaited == Some(ledger.id())
                     && attempts.cause().is_none()
                     && self.keep(&application).await.unwrap_or(false)
                 {
                     awaited = None;
                 }
+
                 causes.extend(attempts.cause().map(|cause| format!("{}: {cause}", ledger.name())));
                 all.insert(ledger.id(), attempts);
             }

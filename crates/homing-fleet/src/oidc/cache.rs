@@ -95,7 +95,11 @@ impl Caches {
         self.report();
     }
 
-    /// Verifies a token's signature. It is refused only by supplied keys or by ones just fetched.
+    /// Verifies a token's signature with the keys of a rule's issuer.
+    ///
+    /// A token is `Refused` only by *current* keys: those that the rule supplies (pins), or ones
+    /// that this call has fetched. Cached keys may predate a rotation, so a token that fails with
+    /// them is `Undecided`, and the workload can try again.
     pub(super) async fn verify(
         &self,
         rule: &Issuer,
@@ -121,6 +125,8 @@ impl Caches {
         }
 
         match verdict {
+            // Cached keys bridge an outage of the issuer, but only up to `KEYS_AGE_MAX`, because it
+            // may have withdrawn one. A success also ends the warning about outdated keys.
             Ok(token) if is_pinned || !self.is_older(state.fetched, KEYS_AGE_MAX) => {
                 if cache.state.lock().mismatch.take().is_some() {
                     self.report();
@@ -128,15 +134,19 @@ impl Caches {
                 Ok(token)
             }
             Err(why) if is_current => {
-                // Discovery gives the issuer's own word, so there the token is at fault.
+                // Keys that the rule supplies, or names by URL, may lag behind the issuer's. Warn
+                // the operator if they fail on a token whose claims meet the rule. Keys found by
+                // discovery are the issuer's own, so with those the token is at fault.
                 let may_be_old = is_pinned || rule.keys_url.is_some();
                 if may_be_old && claims::check(rule, token.claims()).is_ok() {
                     self.on_mismatch(&cache, &why);
                 }
+
                 let remedy =
                     if is_pinned { "; the rule's supplied keys may be outdated" } else { "" };
                 Err(Decision::Refused(format!("the OIDC token is not accepted: {why}{remedy}")))
             }
+            // The cached keys have failed or are too old, and this call has fetched no new ones.
             _ => Err(Decision::Undecided(match state.failure {
                 Some(cause) => format!("it cannot fetch the issuer's keys: {cause:.400}"),
                 None => "it does not know the token's key, and will fetch the keys again".into(),
@@ -198,6 +208,7 @@ impl Caches {
         }
     }
 
+    /// Reports that a rule's keys may be outdated, because they failed on a token that meets it.
     fn on_mismatch(&self, cache: &Cache, reason: &str) {
         let earlier = cache.state.lock().mismatch.replace(self.agent.now().mono);
         if self.is_older(earlier, KEYS_REFRESH) {

@@ -18,12 +18,18 @@ use crate::server::{Request, Response, rpc_error};
 
 impl Entry {
     /// Runs a request whose server may ask the assistant something.
+    ///
+    /// Until the response comes, the server's progress, logs and questions go to `reporter`. A
+    /// *question* is a request from the server, which waits for the assistant's answer.
     pub(super) async fn converse(
         self: &Arc<Self>,
         request: &Request,
         reporter: &Reporter<Message>,
     ) -> Response {
         let mut work = self.begin_or_resume(request).await?;
+
+        // A client with a session takes everything. A stateless one takes logs only if this request
+        // asks for them, and unrelated questions only during a call that its model or user sees.
         let meta = request.meta();
         let is_stateless = request.is_stateless();
         let takes_logs = !is_stateless || meta.contains_key("io.modelcontextprotocol/logLevel");
@@ -31,6 +37,8 @@ impl Entry {
 
         let mut has_asked = false;
         loop {
+            // A stray question belongs to no request, so any open one carries it. Once the entry is
+            // closed, no answer can come, so a request that has passed on a question gives up.
             let step = tokio::select! { biased;
                 step = work.next() => step.expect("work ends with its response"),
                 question = self.questions.next_stray(), if takes_questions => Step::Message(question),
@@ -59,6 +67,7 @@ impl Entry {
         }
     }
 
+    /// Starts the work for a request, or resumes the work whose question the request answers.
     async fn begin_or_resume(self: &Arc<Self>, request: &Request) -> Result<Work, Value> {
         let state: String = member(&request.params, "requestState").unwrap_or_default();
         let Some(id) = state.strip_prefix(STATE_PREFIX) else {
@@ -72,6 +81,9 @@ impl Entry {
                 .boxed()
             }));
         };
+
+        // The state is ours, so a stateless client is repeating its request. The server is still
+        // waiting, and gets an error if the client has brought no answer.
         let ended = || rpc_error(INVALID_PARAMS, "the call that asked this question has ended");
         let work = self.questions.resume(id).ok_or_else(ended)?;
         let answers: RawObject = member(&request.params, "inputResponses").unwrap_or_default();

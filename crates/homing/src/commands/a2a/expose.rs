@@ -102,6 +102,11 @@ async fn stays_unlisted(session: &Session, request: &ExposeRequest) -> Result<bo
     Ok(session.client()?.expose(&dry_run).await?.service.options.unlisted)
 }
 
+/// Updates the host's published card for a service that has just been exposed, and prints the
+/// result.
+///
+/// `card` is the A2A agent's own card. It is `None` with `--no-card`, which leaves the published
+/// card alone, and for an unlisted service, which that card must no longer mention.
 async fn publish(
     session: &Session,
     origin: &Url,
@@ -125,9 +130,11 @@ async fn publish(
         (None, _) => None,
     };
 
+    // `published` says whether the card has changed, and stays `None` if nothing was attempted.
     let mut published = None;
     if let Some(Publication { text, left_out }) = publication {
-        // Another agent's card may be on the web, where it stays.
+        // The present card may be published at a URL on the web. Keep that URL only if the text
+        // stays the same, since the copy there would not have the change.
         let url = before.filter(|own| own.text == text).map(|own| own.url);
         let request = PublishCardRequest { text: Some(text), url };
         published = Some(client.publish_card(&request).await?.changed);
@@ -137,9 +144,11 @@ async fn publish(
             ));
         }
     } else if is_unlisted {
+        // The card does not list the service among its agents, but its URLs may still lead there.
         published = withdraw_if_advertised(client, name, origin).await;
     }
 
+    // Point out what the agent's card promises and a peer may be unable to reach.
     if let Some(card) = card {
         if !card.signatures().is_empty() {
             warn_about_local_urls(session, card, name.as_str()).await;
