@@ -9,7 +9,7 @@ use homing_types::fleet::{
 use homing_types::{Name, NodeId, Now, Service, Wall};
 
 use super::directory::{Directory, Member};
-use super::queries::is_long_offline;
+use super::page::is_long_offline;
 use super::{Fleet, Fleets, failure};
 use crate::io::{ExposedPorts, Failure, FleetCause, FleetView, NameObstacle, RosterEntry};
 use crate::message::LookupKey;

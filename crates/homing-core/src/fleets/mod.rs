@@ -43,6 +43,7 @@ mod members;
 mod offers;
 mod own;
 mod own_name;
+mod page;
 mod peering;
 mod publishers;
 mod queries;

@@ -17,7 +17,7 @@ use super::limits::{
     EPHEMERAL_GRACE, PAGE_MEMBERS_MAX, PEERED_STRANGERS_MAX, REPORT_INTERVAL,
     REPORTS_IN_FLIGHT_MAX, REPORTS_PER_RECEIPT,
 };
-use super::queries::printable;
+use super::page::printable;
 use super::wire::{Exchange, Listing};
 use super::{Fleet, Fleets, Interest, Status};
 use crate::io::Availability;

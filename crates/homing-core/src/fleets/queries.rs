@@ -8,20 +8,20 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
-use homing_types::fleet::{FleetError, FleetId, Ledger, Membership};
-use homing_types::{Mono, Name, NodeId, Now, Record};
+use homing_types::fleet::{FleetId, Membership};
+use homing_types::{Mono, Name, NodeId, Now};
 
-use super::directory::{Directory, Member, has_dropped_out};
+use super::directory::{Directory, Member};
 use super::limits::{
-    EPHEMERAL_GRACE, FIND_PATIENCE, FIND_REPEAT_BUSY, FIND_REPEAT_FIRST, FIND_TIMEOUT, HANDOVER,
-    PAGE_MEMBERS_MAX, ROSTER_TIMEOUT, SOURCES_MAX, STAND_IN_AFTER, STAND_IN_ROUND,
+    FIND_PATIENCE, FIND_REPEAT_BUSY, FIND_REPEAT_FIRST, FIND_TIMEOUT, HANDOVER, PAGE_MEMBERS_MAX,
+    ROSTER_TIMEOUT, SOURCES_MAX, STAND_IN_AFTER, STAND_IN_ROUND,
 };
 use super::listings::record_in;
 use super::lookups::Lookup;
+use super::page::{Page, is_listed, is_long_offline};
 use super::wire::{Exchange, Listing};
 use super::{Fleets, FleetsOutput, Interest, failure};
-use crate::io::{Failure, FleetCause, RequestId, Roster, RosterEntry};
-use crate::limits::SOFTWARE_CHARS_MAX;
+use crate::io::{Failure, FleetCause, RequestId, RosterEntry};
 use crate::message::LookupKey;
 
 /// What depends on the answer to a query.
@@ -83,16 +83,6 @@ impl Query {
     fn is_for_stand_in(&self, now: Now, id: FleetId) -> bool {
         self.stand_in_at.get(&id).is_some_and(|at| *at <= now.mono)
     }
-}
-
-/// The merged answers for one page.
-struct Page {
-    after: NodeId,
-    entries: BTreeMap<NodeId, RosterEntry>,
-    left: Vec<Membership>,
-    /// The position up to which every answer is complete.
-    next: Option<NodeId>,
-    sources: usize,
 }
 
 impl Fleets {
@@ -539,66 +529,4 @@ impl Fleets {
         // members are skipped.
         page.next = page.next.into_iter().chain(last.filter(|_| is_full)).min();
     }
-}
-
-impl Page {
-    fn add(&mut self, mut new: RosterEntry, from_seed: bool) {
-        new.presence.software = new.presence.software.as_deref().map(printable);
-        if let Some(old) = self.entries.remove(&new.membership.node_id()) {
-            if old.membership.from > new.membership.from || new.confirmation.is_none() {
-                new.confirmation = old.confirmation.or(new.confirmation);
-            }
-            new.membership =
-                std::cmp::max_by_key(old.membership, new.membership, |m| (m.generation(), m.from));
-            new.holds_name &= from_seed || old.holds_name;
-            new.record = new.record.into_iter().chain(old.record).max_by(Record::precedence);
-            if old.presence.online {
-                (new.presence.draining, new.presence.down) =
-                    (old.presence.draining, old.presence.down);
-            }
-            new.presence.online |= old.presence.online;
-            new.presence.last_seen = new.presence.last_seen.max(old.presence.last_seen);
-            new.presence.moved = new.presence.moved.max(old.presence.moved);
-            new.presence.software = new.presence.software.or(old.presence.software);
-        }
-        self.entries.insert(new.membership.node_id(), new);
-    }
-
-    fn finish(self, now: Now) -> Roster {
-        let Self { entries, left, next, sources, .. } = self;
-        let listed = entries.into_values().filter(|entry| {
-            next.is_none_or(|next| entry.membership.node_id() <= next)
-                && !left.contains(&entry.membership)
-                && !is_long_offline(now, entry)
-        });
-        Roster { entries: listed.collect(), next, sources }
-    }
-}
-
-/// Returns whether a listed member is valid, can return or has dropped out. A pending confirmation
-/// is not checked, because a list grants nothing.
-fn is_listed(now: Now, ledger: &Ledger, membership: &Membership, listing: &Listing) -> bool {
-    match ledger.check(now.wall, membership) {
-        Ok(()) => true,
-        Err(FleetError::Removed { .. }) => false,
-        Err(_) if membership.is_ephemeral() => false,
-        Err(_) => {
-            listing.pending.is_some()
-                || ledger.can_return(now.wall, membership)
-                || has_dropped_out(now.wall, ledger, membership)
-        }
-    }
-}
-
-/// Returns whether an ephemeral member has been disconnected for too long to be listed.
-pub(super) fn is_long_offline(now: Now, entry: &RosterEntry) -> bool {
-    let last_sign = entry.presence.last_seen.map(|seen| seen.max(entry.membership.from));
-    entry.membership.is_ephemeral()
-        && !entry.presence.online
-        && last_sign.is_some_and(|at| now.wall.since(at) > EPHEMERAL_GRACE)
-}
-
-/// Sanitises a reported program version for display.
-pub(super) fn printable(software: &str) -> String {
-    software.chars().filter(|c| !c.is_control()).take(SOFTWARE_CHARS_MAX).collect()
 }

@@ -10,6 +10,7 @@
 //! saved before it is announced. Poorly replicated records are announced more often.
 //! [`crate::agent`] provides links and the DHT; [`homing_types::reference`] defines the format.
 
+mod delegates;
 mod gossip;
 pub mod holders;
 mod kept;

@@ -63,9 +63,13 @@ fn of_many_names_only_the_newest_are_announced_and_all_are_answered_for() {
         relay.handle_members_announcement(at(n), peer, &latest);
     }
     let awake = limits::ANNOUNCED_MAX + limits::REPEATED_MAX;
-    assert!(owner.views(at(400)).iter().filter(|it| it.next.is_some()).count() <= awake);
-    assert_eq!(relay.known.len(), awake);
-    assert!(relay.newest(&slot(399)).is_some() && relay.newest(&slot(1)).is_none());
+    assert!(owner.views(at(400)).iter().filter(|it| !it.is_resting).count() <= awake);
+
+    // The relay has room for all 300 that last, but only for the newest withdrawals.
+    let cached = 300 + limits::REPEATED_MAX;
+    assert_eq!(relay.known.len(), cached);
+    assert!(relay.newest(&slot(1)).is_some() && relay.newest(&slot(4)).is_none());
+
     outputs(&mut relay);
     link(&mut relay, 1);
     let mut returned = notes(&mut relay).len();
@@ -74,7 +78,7 @@ fn of_many_names_only_the_newest_are_announced_and_all_are_answered_for() {
         relay.handle(Now { mono, ..at(LATE) }, ReferencesInput::Wakeup);
         returned += notes(&mut relay).len();
     }
-    assert_eq!(returned, awake);
+    assert_eq!(returned, cached);
     resolve(&mut owner, at(LATE), ReferenceKey::Bound { owner: peer, name: run(1) });
     assert!(reply(&mut owner).is_ok());
 }
