@@ -21,6 +21,7 @@ mod planner;
 pub mod preflight;
 mod requirements;
 mod restrictions;
+mod search_index;
 mod services;
 mod start_error;
 mod supervisor;

@@ -87,7 +87,7 @@ pub(crate) struct Shared {
     pub(crate) lan: homing_discovery::lan::Lan,
     pub(crate) pointers: Arc<homing_discovery::pointers::Pointers>,
     pub(crate) members: homing_fleet::member_cache::MemberCache,
-    pub(crate) search_index: crate::operations::SearchIndex,
+    pub(crate) search_index: crate::search_index::SearchIndex,
     /// The join that this start has made.
     pub(crate) first_join: OnceLock<Option<Join>>,
     pub(crate) monitoring: Arc<homing_monitoring::Monitoring>,

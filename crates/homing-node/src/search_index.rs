@@ -31,7 +31,7 @@ struct Contents {
 impl SearchIndex {
     /// Brings the index up to date, and returns what `open` makes of it. The folder has to outlive
     /// the search.
-    pub(super) async fn update(
+    pub(crate) async fn update(
         &self,
         mut records: Vec<Record>,
         members: &Arc<Members>,

@@ -197,7 +197,7 @@ impl Resources {
             tool_clients: homing_mcp_client::RemoteClients::new(&tool_calls),
             tool_calls,
             planner: crate::planner::Planner::new(self.program),
-            search_index: crate::operations::SearchIndex::default(),
+            search_index: crate::search_index::SearchIndex::default(),
             pointers: Pointers::start(
                 config.public.clone(),
                 &agent,

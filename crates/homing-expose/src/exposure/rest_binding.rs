@@ -5,28 +5,18 @@
 
 use std::time::Duration;
 
-use homing_api::cards::CARD_BYTES_MAX;
-use homing_mcp::card::CardText;
 use homing_mcp::tasks::words_of_path;
 use homing_types::Mono;
-use http_body_util::{BodyExt, Limited};
-use hyper::Request;
-use hyper::header::HOST;
 use tokio::sync::Mutex;
 use tokio::time::timeout;
 
-use super::card::WELL_KNOWN;
-use super::context::StreamContext;
 use super::limits::CONNECT_TIMEOUT;
-use super::own_urls::Written;
-use super::proxy::Proxy;
-use super::roots::FilteredBody;
 
 /// How long a card is relied on. The server behind a port can change.
 const CARD_TTL: Duration = Duration::from_secs(10);
 
 /// The words of each interface's path, or `None` for a server without a card.
-type Interfaces = Option<Vec<Vec<String>>>;
+pub(super) type Interfaces = Option<Vec<Vec<String>>>;
 
 /// What a server's card has said, and until when that holds.
 #[derive(Default)]
@@ -37,14 +27,13 @@ impl RestBinding {
     pub(super) async fn excludes(
         &self,
         path: &str,
-        proxy: &Proxy,
-        context: &StreamContext,
+        now: Mono,
+        read_card: impl Future<Output = Result<Interfaces, Unanswered>>,
     ) -> bool {
-        let now = context.host.agent.clock.mono();
         // The lock is held during the request, so that concurrent callers share it.
         let mut known = self.0.lock().await;
         if now >= known.1 {
-            let read = timeout(CONNECT_TIMEOUT, interfaces(proxy, context)).await;
+            let read = timeout(CONNECT_TIMEOUT, read_card).await;
             // A server that is down now may have a card in a moment.
             let Ok(Ok(interfaces)) = read else { return false };
             *known = (interfaces, now.after(CARD_TTL));
@@ -63,27 +52,4 @@ fn is_below(path: &[String], interface: &[String]) -> bool {
 }
 
 /// The server has not said whether it has a card.
-struct Unanswered;
-
-async fn interfaces(proxy: &Proxy, context: &StreamContext) -> Result<Interfaces, Unanswered> {
-    let own = context.host.entry.options.card_path.as_deref();
-    for path in own.into_iter().chain(WELL_KNOWN) {
-        let request = Request::get(path).header(HOST, "localhost");
-        let request = request.body(FilteredBody::empty(&context.host.tools.budget));
-        let request = request.map_err(|_| Unanswered)?;
-        let answer = proxy.answer_trial(request, context.peer, &context.identity()).await;
-        if answer.status().is_server_error() {
-            return Err(Unanswered);
-        }
-
-        let Ok(body) = Limited::new(answer.into_body(), CARD_BYTES_MAX).collect().await else {
-            continue;
-        };
-        let body = body.to_bytes();
-        let Some(card) = str::from_utf8(&body).ok().and_then(CardText::parse) else { continue };
-        let rest = card.interfaces.iter().filter(|interface| interface.binding == "HTTP+JSON");
-        let paths = rest.map(|interface| proxy.own.below(Written::new(&interface.url).path));
-        return Ok(Some(paths.map(words_of_path).collect()));
-    }
-    Ok(None)
-}
+pub(super) struct Unanswered;

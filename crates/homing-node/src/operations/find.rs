@@ -7,10 +7,7 @@
 //! ```
 //! A node that is a registry searches its own index instead. The hosts of matching tools are added.
 
-mod index;
 mod tools;
-
-pub(crate) use index::SearchIndex;
 
 use std::collections::BTreeSet;
 use std::sync::Arc;

@@ -39,8 +39,6 @@ mod trust;
 mod trust_plan;
 mod versions;
 
-pub(crate) use find::SearchIndex;
-
 use homing_api::documents::PeerStatus;
 use homing_api::network::NetworkFacts;
 use homing_api::peers::{Path, PathKind, PeerSummary, Presence};

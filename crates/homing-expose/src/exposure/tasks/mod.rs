@@ -3,6 +3,7 @@
 //! To the server all callers are one user. This applies [`homing_mcp::tasks`] to HTTP. Not here: who
 //! owns what ([`super::task_owners`]), and commands, of which each caller has its own process.
 
+mod interfaces;
 mod request;
 mod response;
 

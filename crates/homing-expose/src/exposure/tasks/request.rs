@@ -15,6 +15,7 @@ use hyper::{Method, Request, Response, StatusCode, Uri};
 use memchr::memmem;
 use tokio::time::timeout;
 
+use super::interfaces;
 use super::response::Reader;
 use crate::exposure::context::{Content, StreamContext};
 use crate::exposure::headers::is_plain_ascii;
@@ -108,7 +109,8 @@ async fn is_rest<B>(
     if signs.shows_a2a(request, caller) || !words_of_path(path).iter().any(|word| word == "tasks") {
         return true;
     }
-    !Box::pin(proxy.rest.excludes(path, proxy, context)).await
+    let now = context.host.agent.clock.mono();
+    !Box::pin(proxy.rest.excludes(path, now, interfaces::read(proxy, context))).await
 }
 
 /// Returns `None` if the URL has become too long.
