@@ -130,7 +130,7 @@ const (
 	ErrIdentityInUse Code = "identity_in_use"
 	// A version with a higher sequence number already exists.
 	ErrStaleSequence Code = "stale_sequence"
-	// The change would undo others or delete data, and needs consent.
+	// The change undoes or deletes, and needs consent.
 	ErrWouldUndo Code = "would_undo"
 	// A signature is invalid.
 	ErrSignatureInvalid Code = "signature_invalid"

@@ -94,7 +94,7 @@ table! {
     NameTaken           "name_taken"            8 409 false "The name belongs to another identity.";
     IdentityInUse       "identity_in_use"       8 409 false "A newer instance of this identity is running elsewhere.";
     StaleSequence       "stale_sequence"        8 409 false "A version with a higher sequence number already exists.";
-    WouldUndo           "would_undo"            8 409 false "The change would undo others or delete data, and needs consent.";
+    WouldUndo           "would_undo"            8 409 false "The change undoes or deletes, and needs consent.";
     SignatureInvalid    "signature_invalid"     9 422 false "A signature is invalid.";
     RecordExpired       "record_expired"        9 422 false "A signed object has expired.";
     IdentityInvalid     "identity_invalid"      9 422 false "The identity file is damaged or inconsistent.";

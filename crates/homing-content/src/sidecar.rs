@@ -136,7 +136,7 @@ fn is_released(dir: &Path) -> bool {
 }
 
 fn offered_directories(agent: &Agent) -> Vec<PathBuf> {
-    let sources = agent.sendable().filter_map(|message| message.source.as_ref());
+    let sources = agent.mail().sendable().filter_map(|message| message.source.as_ref());
     sources.filter_map(|source| Some(Path::new(&source.path).parent()?.to_owned())).collect()
 }
 

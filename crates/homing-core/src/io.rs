@@ -59,7 +59,8 @@ pub use meaning::Meaning;
 pub use messages::{
     Addressee, Draft, Envelope, FileOffer, FileSource, InboxId, Incoming, MessageCommand,
     MessageEvent, MessageKind, MessageSummary, MessageWrite, MessagesView, Obstacle, Outgoing,
-    OutgoingState, Placement, StoredMessages, StoredReceipt, Stranded, Subscription, Verdict,
+    OutgoingState, Placement, Publication, StoredMessages, StoredReceipt, Stranded, Subscription,
+    Verdict,
 };
 pub use ports::{PortCounts, PortEvent, PortRequest};
 pub use references::{

@@ -189,25 +189,16 @@ impl Agent {
         self.state.mail.machine.outbox()
     }
 
-    /// Lists the outbox, and the delivered messages that may have to be sent again.
-    pub fn sendable(&self) -> impl Iterator<Item = &Outgoing> {
-        self.state.mail.machine.sendable()
-    }
-
-    /// Iterates over the messages whose delivery was given up.
-    pub fn failed_messages(&self) -> impl Iterator<Item = &Outgoing> {
-        self.state.mail.machine.failed()
+    /// Gives read access to the inbox and the outbox.
+    #[must_use]
+    pub fn mail(&self) -> &crate::messages::Messages {
+        &self.state.mail.machine
     }
 
     /// Looks up an undelivered message.
     #[must_use]
     pub fn outgoing(&self, id: MessageId) -> Option<(&Outgoing, OutgoingState)> {
         self.state.mail.machine.outgoing(id)
-    }
-
-    /// Iterates over the undelivered messages that the next run will send.
-    pub fn saved_outbox(&self) -> impl Iterator<Item = &Outgoing> {
-        self.state.mail.machine.saved_outbox()
     }
 
     /// Returns what this agent knows to be in the way of an undelivered message.

@@ -282,7 +282,7 @@ pub enum Command {
 #[derive(Clone, Debug)]
 pub enum Answer {
     /// An event of a topic was published.
-    Event(crate::messages::Publication),
+    Event(super::Publication),
     /// The trust state after the command.
     Trust {
         /// The peer.

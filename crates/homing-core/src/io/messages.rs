@@ -299,6 +299,15 @@ pub struct StoredMessages {
     pub subscribers: Vec<(NodeId, Topic)>,
 }
 
+/// What has become of an event.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct Publication {
+    /// The number of subscribers for which it is queued.
+    pub queued: usize,
+    /// The subscribers for which there was no room.
+    pub missed_by: Vec<NodeId>,
+}
+
 #[cfg(test)]
 impl StoredMessages {
     /// Performs a write, as a store would.

@@ -40,7 +40,7 @@ use limits::{BODY_BYTES_MAX, FAILED_MAX, LIFETIME_MAX, SWEEP};
 pub use outbox::LimitReached;
 pub(crate) use outbox::Withheld;
 use outbox::{Outbox, RemovedMessage};
-pub use publishing::{Publication, Standing};
+pub use publishing::Standing;
 use reports::Reports;
 use topics::Topics;
 use wire::{Mail, Receipt};

@@ -8,7 +8,7 @@ use homing_types::{NodeId, Now, Topic};
 use super::limits::{LIFETIME, LIVE_EVENT_LIFETIME, OUTBOX_PEER_BYTES_MAX, OUTBOX_PEER_MAX};
 use super::outbox::RemovedMessage;
 use super::{Messages, SendError, check};
-use crate::io::{Envelope, MessageKind, MessageWrite, Outgoing, Placement};
+use crate::io::{Envelope, MessageKind, MessageWrite, Outgoing, Placement, Publication};
 
 /// What a subscriber may expect of this agent.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -21,15 +21,6 @@ pub enum Standing {
     Replaced,
     /// It may not subscribe.
     Denied,
-}
-
-/// What has become of an event.
-#[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub struct Publication {
-    /// The number of subscribers for which it is queued.
-    pub queued: usize,
-    /// The subscribers for which there was no room.
-    pub missed_by: Vec<NodeId>,
 }
 
 impl Messages {

@@ -50,7 +50,8 @@ keys! {
     "multicast_dns" Bool "true" "ask the local network for silent peers that no relay leads to, and answer peers there";
     "services" List "" "services to advertise, such as mcp or 8080";
     "expose" List "" "services to expose from the start, each as NAME=TARGET, such as web=8080";
-    "forward" List "" "local ports that the daemon forwards, each as LOCAL=PEER/SERVICE [--shared], such as 5432=db/postgres";
+    "forward" List "" "local ports that the daemon forwards, each as LOCAL=PEER/SERVICE [--shared], \
+        such as 5432=db/postgres";
     "card" Text "" "file with the agent card to sign and publish from the start";
     "processes.max" Number "128" "processes that exposed commands may run at once, one for each stream or MCP session";
     "processes.max_per_peer" Number "64" "how many of those processes may run for one peer";

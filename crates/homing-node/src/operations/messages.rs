@@ -124,7 +124,7 @@ impl Node {
         for (message, state, obstacle) in held {
             messages.push(self.outbox_entry(&message, state, obstacle).await?);
         }
-        let given_up = |agent: &Agent| -> Vec<_> { agent.failed_messages().cloned().collect() };
+        let given_up = |agent: &Agent| -> Vec<_> { agent.mail().failed().cloned().collect() };
         let mut failed = Vec::new();
         for message in self.query(given_up).await? {
             failed.push(self.outbox_entry(&message, OutgoingState::Waiting, None).await?);
@@ -141,7 +141,7 @@ impl Node {
         let held = move |agent: &Agent| {
             let waiting =
                 agent.outgoing(id).map(|(m, state)| (m.clone(), state, agent.obstacle(now, m)));
-            let failed = || agent.failed_messages().find(|message| message.parcel.id == id);
+            let failed = || agent.mail().failed().find(|message| message.parcel.id == id);
             waiting.or_else(|| Some((failed()?.clone(), OutgoingState::Waiting, None)))
         };
         let held = self.query(held).await?;

@@ -103,9 +103,10 @@ async fn dial(agent: &AgentHandle, peer: NodeId) {
 pub(super) async fn undelivered(agent: &AgentHandle) -> Undelivered {
     let now = agent.now();
     let left = agent.query(move |agent| {
-        let peers: BTreeSet<NodeId> = agent.saved_outbox().map(|message| message.to).collect();
+        let peers: BTreeSet<NodeId> =
+            agent.mail().saved_outbox().map(|message| message.to).collect();
         Undelivered {
-            messages: agent.saved_outbox().count() as u64,
+            messages: agent.mail().saved_outbox().count() as u64,
             recipients: peers
                 .into_iter()
                 .take(NAMES_MAX)

@@ -228,7 +228,7 @@ class StaleSequence(Error):
 
 
 class WouldUndo(Error):
-    """The change would undo others or delete data, and needs consent."""
+    """The change undoes or deletes, and needs consent."""
 
     code = "would_undo"
 

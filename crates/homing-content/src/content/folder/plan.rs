@@ -2,7 +2,7 @@
 //!
 //! | in the destination | not in the next version | in the next version |
 //! |---|---|---|
-//! | written by a fetch of this reference | removed, unless it has been edited | replaced, but refused if it has been edited |
+//! | written by a fetch of this reference | removed, unless edited | replaced, but refused if edited |
 //! | written for another reference | kept | refused, unless it is equal or all of its files are there |
 //! | anything else | kept | refused, unless it is equal |
 //!

@@ -254,7 +254,11 @@ fn an_expired_message_is_dropped_and_reported() {
     assert!(pair.ends[0].outgoing(sent).is_none());
     let [MessageEvent::Failed { to, id: failed, why, .. }] = pair.events[0][..] else { panic!() };
     assert_eq!((to, failed, why), (id(1), sent, "expired"));
-    assert!(!pair.ends[0].cancel(sent));
+
+    // Its sender sees it until it is cancelled.
+    assert_eq!(pair.ends[0].failed().count(), 1);
+    assert!(pair.ends[0].cancel(sent));
+    assert_eq!(pair.ends[0].failed().count(), 0);
 }
 
 #[test]

@@ -196,7 +196,10 @@ impl Context<'_, GossipState> {
 
     /// Drops the tables of fleets that are forgotten, and empties one if they take too much room.
     fn review_circles(&mut self) {
-        let is_forgotten = |circle: &Circle| matches!(circle, Circle::Fleet(id) if self.fleets.machine.ledger(*id).is_none());
+        let is_forgotten = |circle: &Circle| {
+            let Circle::Fleet(id) = circle else { return false };
+            self.fleets.machine.ledger(*id).is_none()
+        };
         let Some(circles) = &self.gossip.circles else { return };
         let forgotten = circles.machines.keys().copied().filter(is_forgotten);
         for circle in forgotten.chain(circles.excess()).collect::<Vec<_>>() {

@@ -159,7 +159,7 @@ fn subscribers_that_were_replaced_share_the_room_of_one() {
         let body = vec![b'x'; crate::messages::limits::BODY_BYTES_MAX];
         let publish = MessageCommand::Publish { topic: topic.clone(), body };
         match fleet.world.command(WORKER, Command::Messages(publish)) {
-            Ok(Answer::Published { peers }) => peers,
+            Ok(Answer::Event(publication)) => publication.queued,
             other => panic!("{other:?}"),
         }
     };

@@ -14,11 +14,15 @@ pub(super) const THIRD: u8 = 11;
 /// A member on the second relay.
 const FAR: u8 = 20;
 
-/// Starts a relay, and links it with the given ones. Their operators name it too, or it would be told of
-/// no member.
-fn start_carrier(fleet: &mut Fleet, n: u8, peers: &[u8]) {
+/// Starts a relay that names only the given ones, which take it for a stranger.
+fn start_stranger(fleet: &mut Fleet, n: u8, peers: &[u8]) {
     let relays = [n].iter().chain(peers).map(|n| relay(*n)).collect();
     fleet.world.start(n, Settings { public: true, relays, ..settings(n, 1) });
+}
+
+/// Starts a relay that the operators of the given ones name too, or it would be told of no member.
+fn start_carrier(fleet: &mut Fleet, n: u8, peers: &[u8]) {
+    start_stranger(fleet, n, peers);
     peers.iter().for_each(|peer| add_seed(fleet, *peer, n));
     fleet.world.run_for(millis(500));
 }
@@ -150,7 +154,10 @@ fn a_relay_learns_who_claimed_a_name_first_from_a_carrier_that_becomes_its_seed(
 
 #[test]
 fn a_stranger_cannot_make_a_member_look_offline_or_gone_or_take_its_name() {
-    let (fleet, _, worker) = three_relays();
+    let (mut fleet, _, worker) = Fleet::new(member);
+    start_carrier(&mut fleet, SECOND, &[FIRST]);
+    start_stranger(&mut fleet, THIRD, &[FIRST, SECOND]);
+    add_at(&mut fleet, FAR, "far", SECOND, &worker);
     assert_lies_are_ignored(fleet, &worker);
 }
 

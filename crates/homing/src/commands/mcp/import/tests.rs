@@ -204,7 +204,7 @@ fn an_input_takes_its_variable_or_else_its_default() {
         "inputs": [{"id": "api-key", "default": "none"}, {"id": "region", "default": "eu"}],
         "servers": {"a": {"url": "https://${input:region}.example/${input:api-key}"}},
     });
-    let server = first("/work/.vscode/mcp.json", &file.to_string()).unwrap();
+    let server = first("/project/.vscode/mcp.json", &file.to_string()).unwrap();
     assert_eq!(
         server.request.target,
         homing_api::exposures::Target::Url { url: "https://eu.example/k".into() }
