@@ -41,7 +41,11 @@ class Request:
 def target(path: str, *segments: object, **query: object) -> str:
     """Fills the `{}` in a path, and appends the query parameters that are not `None`."""
     path = path.format(*(quote(str(segment), safe="") for segment in segments))
-    return f"{path}?{text}" if (text := urlencode(_present(query))) else path
+    spelt = {
+        name: json.dumps(value) if isinstance(value, bool) else value
+        for name, value in _present(query).items()
+    }
+    return f"{path}?{urlencode(spelt)}" if spelt else path
 
 
 def get(path: str, /, *segments: object, **query: object) -> Request:

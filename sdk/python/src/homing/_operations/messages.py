@@ -100,7 +100,7 @@ class MessageOperations(Operations):
     async def wait_delivered(self, id: str, *, timeout: float | None = None) -> None:
         """Waits until the recipient has stored a message. Raises `AgentFailed` if it never will.
 
-        The daemon forgets finished deliveries when it restarts, and then reports `NotFound`.
+        The daemon forgets delivered messages when it restarts, and then reports `NotFound`.
         """
 
         async def check() -> bool | None:
