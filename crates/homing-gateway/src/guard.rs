@@ -23,6 +23,8 @@ use hyper::header::{HOST, HeaderName, HeaderValue, ORIGIN, REFERER, TRANSFER_ENC
 use hyper::http::uri::Authority;
 use hyper::{HeaderMap, Method};
 
+use crate::site::is_public_host;
+
 const SEC_FETCH_DEST: HeaderName = HeaderName::from_static("sec-fetch-dest");
 const SEC_FETCH_SITE: HeaderName = HeaderName::from_static("sec-fetch-site");
 
@@ -141,7 +143,12 @@ pub(crate) fn forwarded(method: &Method, headers: &HeaderMap) -> Result<(), ApiE
             )
     };
 
+    // After DNS rebinding, a page has the origin that it addresses, so only its `Host` shows it.
     let host = text(headers, HOST)?.unwrap_or_default();
+    if is_public_host(host) {
+        return Err(foreign(format!("it is addressed to {host}, which a web site could have")));
+    }
+
     let is_own = |origin: &str| {
         origin.split_once("://").is_some_and(|(_, authority)| authority.eq_ignore_ascii_case(host))
     };

@@ -46,6 +46,7 @@ mod running;
 mod seldom;
 mod serve;
 mod sessions;
+pub mod site;
 mod socks;
 mod splice;
 mod target;

@@ -1,6 +1,6 @@
 //! Translates `Host` and `Origin` so that a server's own checks against web pages keep working.
 //!
-//! A browser reaches a service through `homing forward` or a tunnel, where nothing reads requests.
+//! A browser may reach a service through a shared forward or a tunnel, where nothing reads requests.
 //! The server knows neither that port nor the agent's name, so both headers have to be rewritten,
 //! but what was foreign to the caller must stay foreign to the server.
 //!
@@ -11,21 +11,16 @@
 //! | the `Origin` that belongs to its `Host` | the one that belongs to the new `Host` |
 //! | any other `Origin`, including `null` | the same |
 
-use std::net::IpAddr;
-
 use homing_gateway::ZONE;
+use homing_gateway::site::{Site, is_public_host};
 use hyper::Request;
 use hyper::header::{HOST, HeaderValue, ORIGIN};
-use hyper::http::uri::Authority;
 
 /// Stands for every foreign name, because the real one could select another virtual host.
 const FOREIGN_HOST: &str = "foreign.invalid";
 pub(super) const FOREIGN_ORIGIN: &str = "http://foreign.invalid";
 pub(super) const FOREIGN_REFUSAL: &str = "the request's Host could belong to a web page; use \
     localhost or an IP address, or ask the owner to expose the service with --keep-host";
-/// Domains in which nobody can register a name.
-const PRIVATE_DOMAINS: [&str; 6] =
-    [ZONE, "localhost", "docker.internal", "containers.internal", "svc", "cluster.local"];
 
 /// What a server calls itself.
 pub(super) struct OwnName {
@@ -62,10 +57,7 @@ impl OwnName {
 
 /// Returns whether a request is addressed to a name that a web site could have.
 pub(super) fn has_foreign_host<B>(request: &Request<B>) -> bool {
-    let Some(host) = host_of(request) else { return false };
-    let text = String::from_utf8_lossy(host);
-    // Browsers accept some names that do not parse here, but a public name always has a dot.
-    Site::parse(&text).map_or(text.contains('.'), |site| site.is_public())
+    host_of(request).is_some_and(|host| is_public_host(&String::from_utf8_lossy(host)))
 }
 
 /// Returns whether a request comes from a page that is neither the service's nor on the caller's
@@ -96,44 +88,6 @@ fn origin_of<B>(request: &Request<B>) -> Option<Site> {
     let mut origins = request.headers().get_all(ORIGIN).iter();
     let origin = origins.next().filter(|_| origins.next().is_none())?;
     Site::parse(origin.to_str().ok()?.split_once("://")?.1)
-}
-
-/// A host in lower case and without brackets, and its port unless that is a default.
-#[derive(PartialEq)]
-struct Site {
-    host: String,
-    port: Option<u16>,
-}
-
-impl Site {
-    fn parse(text: &str) -> Option<Self> {
-        let authority: Authority = text.parse().ok().filter(|_| !text.contains('@'))?;
-        let host = authority.host().trim_matches(['[', ']']).trim_end_matches('.');
-        let port = authority.port_u16().filter(|port| ![80, 443].contains(port));
-        Some(Self { host: host.to_ascii_lowercase(), port })
-    }
-
-    fn ip(&self) -> Option<IpAddr> {
-        self.host.parse().ok()
-    }
-
-    fn is_in(&self, domain: &str) -> bool {
-        self.host.strip_suffix(domain).is_some_and(|rest| rest.ends_with('.'))
-    }
-
-    fn is_loopback(&self) -> bool {
-        self.host == "localhost" || self.ip().is_some_and(|ip| ip.is_loopback())
-    }
-
-    fn is_agent(&self) -> bool {
-        self.is_in(ZONE) || matches!(self.ip(), Some(IpAddr::V6(ip)) if ip.is_unique_local())
-    }
-
-    fn is_public(&self) -> bool {
-        self.host.contains('.')
-            && !PRIVATE_DOMAINS.iter().any(|domain| self.is_in(domain))
-            && self.ip().is_none()
-    }
 }
 
 #[cfg(test)]

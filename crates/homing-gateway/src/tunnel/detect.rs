@@ -14,6 +14,7 @@ use hyper::HeaderMap;
 
 use crate::limits::{DETECTION_BYTES_MAX, DETECTION_FIELDS_MAX};
 use crate::serve::PREFACE;
+use crate::site::is_public_host;
 
 /// How the requests of MCP clients begin.
 const MCP_STARTS: [&[u8]; 3] = [b"POST /", b"GET /", b"DELETE /"];
@@ -76,12 +77,20 @@ pub(super) fn classify(first: &[u8], facts: Facts) -> Option<Traffic> {
     }
 }
 
-/// Returns whether the first request says which page has made it.
+/// Returns whether a web page may have made the first request.
 pub(super) fn is_from_browser(first: &[u8]) -> bool {
     let mut fields = [EMPTY_HEADER; DETECTION_FIELDS_MAX];
     let mut request = Request::new(&mut fields);
-    request.parse(first).is_ok()
-        && ["origin", "sec-fetch-site"].iter().any(|name| !field(&request, name).is_empty())
+    match request.parse(first) {
+        Ok(Status::Complete(_)) => {}
+        // A page can pad its request until the head is too large to read here.
+        Ok(Status::Partial) => return request.method.is_some(),
+        Err(error) => return error == httparse::Error::TooManyHeaders,
+    }
+
+    // After DNS rebinding, a page's `GET` has neither of these headers.
+    ["origin", "sec-fetch-site"].iter().any(|name| !field(&request, name).is_empty())
+        || is_public_host(field(&request, "host"))
 }
 
 /// Returns whether further requests may follow. No host accepts an upgrade to `h2c`.
@@ -163,5 +172,19 @@ mod tests {
             assert_eq!(services.map(judge), expected, "{first:?}");
             assert_eq!(judge((Reads::Nothing, true)), Some(Bytes));
         }
+    }
+
+    #[test]
+    fn a_page_cannot_pass_for_a_program() {
+        let is_page = |path: &str, fields: &str| {
+            let head = format!("GET /{path} HTTP/1.1\r\n{fields}\r\n");
+            is_from_browser(&head.as_bytes()[..head.len().min(DETECTION_BYTES_MAX)])
+        };
+        assert!(!is_page("", "Host: localhost:9\r\n"));
+
+        assert!(is_page("", "Host: localhost:9\r\nOrigin: null\r\n"));
+        assert!(is_page("", "Host: rebound.example:9\r\n"));
+        assert!(is_page("", &"X: y\r\n".repeat(DETECTION_FIELDS_MAX + 1)));
+        assert!(is_page(&"x".repeat(DETECTION_BYTES_MAX), ""));
     }
 }

@@ -126,7 +126,13 @@ fn a_web_page_does_not_look_local_through_a_forward() {
     b.json(&["expose", site.to_str().unwrap()]);
     b.json(&["expose", site.to_str().unwrap(), "--name", "public", "--keep-host"]);
     for (service, status) in [("agent-b:site", 400), ("agent-b:public", 200)] {
-        let (_forward, place) = forward(&a, &["0", service]);
+        let (_forward, place) = forward(&a, &["0", service, "--shared"]);
         assert_eq!(request(&place, "GET /", "host: page.example:9\r\n", "").0, status);
+    }
+
+    // A private forward refuses a rebound name itself, since the server may check nothing.
+    let (_forward, place) = forward(&a, &["0", "agent-b:web"]);
+    for (host, status) in [("page.example:9", 403), ("app.localhost:9", 200), (&place, 200)] {
+        assert_eq!(request(&place, "GET /", &format!("host: {host}\r\n"), "").0, status, "{host}");
     }
 }
