@@ -228,6 +228,7 @@ mod tests {
     #[test]
     fn urls_that_mean_the_same_everywhere_stay() {
         for url in [
+            "agent://other/a2a/rpc",
             "https://agent.example/a2a",
             "http://grpc.worker.agent.internal/",
             "http://localhost.example/",

@@ -53,6 +53,11 @@ impl<'u> Written<'u> {
     }
 
     pub(super) fn reach(self) -> Reach {
+        // The SDKs' scheme names a peer, not a machine.
+        if self.scheme.eq_ignore_ascii_case("agent") {
+            return Reach::Everywhere;
+        }
+
         let authority = self.authority.parse::<Authority>();
         let Some(host) = authority.ok().and_then(|it| Host::parse(it.host()).ok()) else {
             return Reach::Everywhere;
