@@ -139,7 +139,8 @@ func (o *options) describesAgent() bool { return len(o.flags) > 0 || o.isEphemer
 
 // up runs "homing up", which starts a daemon or checks the running one against the flags.
 func (o *options) up(ctx context.Context) error {
-	up := exec.CommandContext(ctx, launch.Binary(), append([]string{"up", "--json"}, o.flags...)...)
+	arguments := append([]string{"up", "--json", "--no-restart"}, o.flags...)
+	up := exec.CommandContext(ctx, launch.Binary(), arguments...)
 	if o.isEphemeral {
 		up.Args = append(up.Args, "--ephemeral", fmt.Sprint("--stop-with=", os.Getpid()))
 	}

@@ -112,7 +112,7 @@ function flagsOf({
 
 async function up(flags: string[], place: object, token = "", signal?: AbortSignal): Promise<void> {
   const program = findProgram();
-  const child = spawn(program, ["--json", "up", ...flags], {
+  const child = spawn(program, ["--json", "up", "--no-restart", ...flags], {
     env: { ...process.env, ...place },
     stdio: [flags.includes("--join=-") ? "pipe" : "ignore", "ignore", "pipe"],
     signal,

@@ -36,23 +36,30 @@ pub(crate) struct UpArgs {
     /// Print what would change, and change nothing
     #[arg(long)]
     dry_run: bool,
+    /// Fail if the running daemon differs from the flags. The SDKs pass this, because a program that
+    /// connects must not restart an agent that others use.
+    #[arg(long, hide = true)]
+    no_restart: bool,
 }
 
-pub(crate) async fn run(session: &Session, UpArgs { start: args, dry_run }: &UpArgs) -> Outcome {
-    if *dry_run {
-        plan::print(session, &foresee(session, args).await?);
+pub(crate) async fn run(session: &Session, up: &UpArgs) -> Outcome {
+    let args = &up.start;
+    if up.dry_run {
+        plan::print(session, &foresee(session, up).await?);
         return Ok(OK);
     }
 
     let is_new_owner = args.owner.register(&session.home)?;
-    let outcome = start_or_update(session, args).await;
+    let outcome = start_or_update(session, up).await;
     if is_new_owner && outcome.is_err() {
         args.owner.unregister(&session.home);
     }
     outcome
 }
 
-async fn start_or_update(session: &Session, args: &StartArgs) -> Outcome {
+async fn start_or_update(session: &Session, up: &UpArgs) -> Outcome {
+    let args = &up.start;
+
     // This has to see the saved flags before `--reset` forgets them.
     let start = plan_start(session, args);
     args.prepare(session)?;
@@ -68,7 +75,7 @@ async fn start_or_update(session: &Session, args: &StartArgs) -> Outcome {
         },
     };
 
-    let mut plan = plan_restart(session, args, &daemon).await?;
+    let mut plan = plan_restart(session, up, &daemon).await?;
     if plan.changed {
         plan.include(foresee_changes(session, args).await.unwrap_or_default());
         output::inform(&format!("note: this has to {}", plan.changes[0]));
@@ -130,14 +137,15 @@ fn plan_start(session: &Session, args: &StartArgs) -> Plan {
 }
 
 /// Works out what [`start_or_update`] would do.
-async fn foresee(session: &Session, args: &StartArgs) -> Result<Plan, ApiError> {
+async fn foresee(session: &Session, up: &UpArgs) -> Result<Plan, ApiError> {
+    let args = &up.start;
     args.check(session)?;
     let Some(daemon) = running(session).await? else {
         ExposeFlags::parse(args)?;
         return Ok(plan_start(session, args));
     };
 
-    let mut plan = plan_restart(session, args, &daemon).await?;
+    let mut plan = plan_restart(session, up, &daemon).await?;
     plan.include(foresee_changes(session, args).await?);
     Ok(plan)
 }
@@ -164,32 +172,25 @@ fn plan_peers(session: &Session, args: &StartArgs) -> Result<Plan, ApiError> {
 }
 
 /// Plans a restart if the running daemon needs one.
-async fn plan_restart(
-    session: &Session,
-    args: &StartArgs,
-    daemon: &Info,
-) -> Result<Plan, ApiError> {
+async fn plan_restart(session: &Session, up: &UpArgs, daemon: &Info) -> Result<Plan, ApiError> {
+    let args = &up.start;
     start::expect_own(daemon)?;
     let running = running_config(session).await?;
     let mut reasons = differences(args, daemon, &running);
     reasons.extend(differing_settings(args, &running)?);
-    let given = args.settings();
-    let has_saved_flags = !lacks_flag(daemon, "--save");
-    for key in config::unapplied(session, &running, args.reset, has_saved_flags)? {
-        if given.iter().all(|(flag, _)| *flag != key) {
-            reasons.push(format!("the setting {key} has changed"));
-        }
-    }
-    if daemon.health.iter().any(|item| item.code == "key_not_in_use") {
-        reasons.push("its key file has a later key".to_owned());
+    if !up.no_restart {
+        reasons.extend(changes_in_files(session, args, daemon, &running)?);
     }
 
     // A restart would tie an agent that others rely on to one program, or end a program that
     // embeds the agent.
     let untied = args.owner.difference(daemon);
-    if untied.is_some() || (!reasons.is_empty() && !LastStart::is_recorded(session, daemon).await) {
+    let is_stuck =
+        !reasons.is_empty() && (up.no_restart || !LastStart::is_recorded(session, daemon).await);
+    if untied.is_some() || is_stuck {
         let step = match untied {
             Some(_) => "to use it as it is, omit --stop-with and the flags that differ",
+            None if up.no_restart => "to use it as it is, omit the options that differ",
             None => "change them in the program that embeds it",
         };
         reasons.extend(untied);
@@ -205,6 +206,28 @@ async fn plan_restart(
         plan.cuts = drain::idle_connections(&session.client()?.drain_status().await?);
     }
     Ok(plan)
+}
+
+/// Describes the edits to the settings and the key file that wait for a restart.
+fn changes_in_files(
+    session: &Session,
+    args: &StartArgs,
+    daemon: &Info,
+    running: &ConfigView,
+) -> Result<Vec<String>, ApiError> {
+    let mut changes = Vec::new();
+    let given = args.settings();
+    let has_saved_flags = !lacks_flag(daemon, "--save");
+    for key in config::unapplied(session, running, args.reset, has_saved_flags)? {
+        if given.iter().all(|(flag, _)| *flag != key) {
+            changes.push(format!("the setting {key} has changed"));
+        }
+    }
+
+    if daemon.health.iter().any(|item| item.code == "key_not_in_use") {
+        changes.push("its key file has a later key".to_owned());
+    }
+    Ok(changes)
 }
 
 /// A shell's proxy is no setting of the agent, so it takes an explicit restart.

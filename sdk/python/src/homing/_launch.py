@@ -50,7 +50,7 @@ class Launch:
         if self._is_temporary:
             _create_private(self.directory)
         try:
-            _binary.run(["up", *self._flags()], env, self.join or "")
+            _binary.run(["up", "--no-restart", *self._flags()], env, self.join or "")
         except errors.Error:
             if self._is_temporary:
                 with contextlib.suppress(OSError):
