@@ -146,7 +146,7 @@ impl Content {
             let (required, status) = match self.judge(ask, publisher, is_keeper).await? {
                 Passage::Allowed => return Ok(publisher),
                 Passage::NeedsEvidence(required, status) => (required, status),
-                // An audience that may be outdated is no ground for a final refusal.
+                // An audience that may be outdated does not justify a final refusal.
                 _ if !is_current => return Err(Refusal::of(BUSY)),
                 Passage::Denied(rule) => return Err(Refusal { code: DENIED, rule: Some(rule) }),
                 Passage::NotGranted => return Err(Refusal::of(NOT_GRANTED)),

@@ -17,7 +17,7 @@ pub enum Standing {
     Present,
     /// It may never return, so it must not fill the outbox for the others.
     Away,
-    /// It is away and has a successor, so its losses are no fault.
+    /// It is away and has a successor, so its losses are not errors.
     Replaced,
     /// It may not subscribe.
     Denied,

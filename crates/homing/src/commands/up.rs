@@ -230,7 +230,7 @@ fn changes_in_files(
     Ok(changes)
 }
 
-/// A shell's proxy is no setting of the agent, so it takes an explicit restart.
+/// A shell's proxy is not a setting of the agent, so it takes an explicit restart.
 async fn note_unapplied_variables(session: &Session) -> Result<(), ApiError> {
     let waiting = restart::unapplied_variables(session).await?;
     if !waiting.is_empty() {

@@ -31,7 +31,7 @@ impl Context<'_, Connections> {
         };
         let (is_within, peer) = (is_paced || bucket.take(now.mono), link.peer());
 
-        // A message beyond the budget is no sign of life.
+        // A message beyond the budget does not count as a sign of life.
         if is_within {
             link.liveness.on_heard(now.mono);
         }

@@ -98,7 +98,7 @@ impl Context<'_, Statements> {
             && ours
                 .is_some_and(|s| s.consents(now) && union(scope.clone(), Some(s.scope())) != scope);
 
-        // The same request is delivered again rather than signed anew.
+        // The same request is delivered again rather than signed again.
         let is_repeated = ours.is_some_and(|s| {
             s.kind == StatementKind::Request
                 && *s.limits() == limits

@@ -54,7 +54,7 @@ pub(crate) async fn screen(
     // What was not read may ask for anything.
     asked.starts &= read.is_ok();
 
-    // A GET is no call, but it may open an event stream that shows tasks.
+    // A GET is not a call, but it may open an event stream that shows tasks.
     let listens = request.method() == Method::GET;
     let is_unread_call = match &read {
         Err(why) => sign == Sign::Agent || matches!(why, Unheld::Doubt(Doubt::Size)),
