@@ -110,8 +110,14 @@ impl Admin<'_> {
         roster: &FleetMembers,
         removed: &[NodeId],
     ) -> Result<(), ApiError> {
+        // Without a relay, members join at the administrator's daemon. It knows them even while none is
+        // connected.
+        let is_hub = self.daemon.is_some()
+            && ending.ledger.relays().is_empty()
+            && roster.members.iter().any(|member| Some(member.node_id) == self.own_agent);
+
         // A closure lists the members that stay. A removal is too urgent to wait for that list.
-        if !roster.complete || self.require_complete(ending.ledger.name()).is_err() {
+        if !(roster.complete || is_hub) || self.require_complete(ending.ledger.name()).is_err() {
             ending.warnings.push(format!(
                 "the members are not known here, so no invitation is closed, and a removed machine \
                  can join again with its token; once they are: {HOMING} fleet close TOKEN"

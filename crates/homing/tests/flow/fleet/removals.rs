@@ -76,3 +76,20 @@ fn a_ledger_makes_room_by_itself_and_forgets_only_when_told_to() {
     assert_ne!(home.json(&[&forget[..], &["--yes"]].concat())["update"], Value::Null);
     assert_eq!(home.json(&["fleet", "readmit", &ids[8]])["changed"], true, "it is too recent");
 }
+
+#[test]
+fn a_removal_closes_the_invitation_although_no_other_member_is_connected() {
+    let mut admin = Home::new();
+    admin.start(&[&["--hostname", "admin"], &LOOPBACK[..]].concat());
+    admin.json(&["fleet", "create", "research"]);
+    let token = invite(&admin, &[]);
+    let laptop = member("laptop", &token);
+    until_members(&admin, 2);
+    laptop.json(&["down"]);
+
+    admin.json(&["fleet", "remove", "laptop", "--yes"]);
+    let mut again = Home::new();
+    again.start(&[&["--hostname", "laptop"], &LOOPBACK[..]].concat());
+    let refusal = again.failure(&["fleet", "join", &token]);
+    assert_eq!(refusal["exit"], 5, "{refusal}");
+}
