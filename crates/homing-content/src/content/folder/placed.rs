@@ -187,9 +187,6 @@ impl FileDestination<'_> {
         let placed: Option<Placed> =
             std::fs::read(record).ok().and_then(|bytes| minicbor::decode(&bytes).ok());
         let written = placed.and_then(|placed| placed.entries.into_values().next().flatten());
-        if is_untouched(written.as_ref(), &found) {
-            return Ok(true);
-        }
 
         let present = hash(&File::open(self.path)?)?;
         Ok(present == cid
