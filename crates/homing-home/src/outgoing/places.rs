@@ -68,6 +68,7 @@ pub fn is_often_private(path: &Path) -> bool {
         Some(
             ("", "git" | "hg" | "svn" | "ssh" | "gnupg" | "aws" | "kube" | "docker")
             | ("", "envrc" | "netrc" | "npmrc" | "pypirc" | "pgpass" | "git-credentials")
+            | ("", "htpasswd")
             | (_, "env" | "headers" | "token" | "pem" | "key" | "p12" | "age")
             | ("credentials" | "secrets", "json" | "toml" | "yaml" | "yml"),
         ) => true,
