@@ -114,7 +114,7 @@ impl Admin<'_> {
         // connected.
         let is_hub = self.daemon.is_some()
             && ending.ledger.relays().is_empty()
-            && roster.members.iter().any(|member| Some(member.node_id) == self.own_agent);
+            && !roster.members.is_empty();
 
         // A closure lists the members that stay. A removal is too urgent to wait for that list.
         if !(roster.complete || is_hub) || self.require_complete(ending.ledger.name()).is_err() {
