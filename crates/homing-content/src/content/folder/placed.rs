@@ -180,9 +180,10 @@ impl FileDestination<'_> {
     /// # Errors
     /// If the file cannot be read.
     pub fn is_replaceable(&self, cid: ContentId, lineage: &[String]) -> io::Result<bool> {
-        let Some(found) = self.path.metadata().ok().filter(|found| found.len() > 0) else {
+        if !self.path.metadata().is_ok_and(|found| found.len() > 0) {
             return Ok(true);
-        };
+        }
+
         let [_, record] = paths(self.shelves, self.path);
         let placed: Option<Placed> =
             std::fs::read(record).ok().and_then(|bytes| minicbor::decode(&bytes).ok());
