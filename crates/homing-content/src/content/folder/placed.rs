@@ -180,14 +180,16 @@ impl FileDestination<'_> {
     /// # Errors
     /// If the file cannot be read.
     pub fn is_replaceable(&self, cid: ContentId, lineage: &[String]) -> io::Result<bool> {
-        if !self.path.metadata().is_ok_and(|found| found.len() > 0) {
+        let Some(found) = self.path.metadata().ok().filter(|found| found.len() > 0) else {
             return Ok(true);
-        }
-
+        };
         let [_, record] = paths(self.shelves, self.path);
         let placed: Option<Placed> =
             std::fs::read(record).ok().and_then(|bytes| minicbor::decode(&bytes).ok());
         let written = placed.and_then(|placed| placed.entries.into_values().next().flatten());
+        if is_untouched(written.as_ref(), &found) {
+            return Ok(true);
+        }
 
         let present = hash(&File::open(self.path)?)?;
         Ok(present == cid

@@ -262,11 +262,10 @@ impl<'a> Plan<'a> {
         if written.is_empty() {
             return Err(in_the_way(path));
         }
-        if found.is_dir() && written.iter().any(|file| file.is_none()) {
+        if written.iter().any(|file| is_untouched(file.as_ref(), found)) {
             return Ok(());
         }
 
-        // An edit can keep a file's size and time, so only its bytes can show that there was none.
         let cid =
             found.is_file().then(|| hash(&File::open(inside(self.root, path))?)).transpose()?;
         if written.iter().any(|file| file.is_some_and(|file| Some(file.cid) == cid)) {
@@ -382,11 +381,7 @@ impl<'a> Plan<'a> {
             self.present.volumes.contains(&dir) && !self.placed.entries.contains_key(&dir)
         };
         let is_shared = self.others.iter().any(|it| it.entries.contains_key(path));
-        let is_as_fetched = || {
-            self.recorded(path).is_some_and(|it| is_untouched(it.as_ref(), found))
-                && self.check_unedited(path, found).is_ok()
-        };
-        (!is_shared && is_as_fetched())
+        (!is_shared && self.recorded(path).is_some_and(|it| is_untouched(it.as_ref(), found)))
             || (self.overwrite == Overwrite::All && !ancestors(path).any(is_foreign))
     }
 }
