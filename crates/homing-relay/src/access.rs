@@ -119,7 +119,7 @@ impl Gate {
     async fn decide(&self, request: &ClientRequest) -> Result<Client, String> {
         let endpoint = InstanceId(*request.endpoint_id().as_bytes());
 
-        // A missing or invalid pass is no denial yet, because an open relay needs none.
+        // A missing or invalid pass is not a denial yet, because an open relay needs none.
         let signer = match request.auth_token() {
             Some(token) => token
                 .split(SEPARATOR)

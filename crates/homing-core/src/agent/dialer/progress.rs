@@ -56,7 +56,7 @@ pub(in crate::agent) fn is_expected(state: &State, dial: DialId, peer: NodeId) -
         SeedTarget::Hint(PeerHint::At { peer, .. } | PeerHint::Named { peer, .. }) => peer,
     };
 
-    // A hint that names nobody takes whoever answers, unless its host name has led astray.
+    // A hint that names nobody accepts any node, unless its host name has led to the wrong one.
     let Some(named) = named else {
         let is_linked = seed.peer == Some(peer) && state.connections.links.carries(peer);
         return !(is_linked && is_astray(state, seed, peer));
