@@ -5,6 +5,7 @@
 //!
 //! The gateway drives [`Moves`] from each HTTP request, whose body it streams. A client on stdio
 //! has one pipe for all its requests, so the [`router`] adds a queue and a table of those.
+//! `docs/design/replicas.md` says why there are two drivers.
 
 mod limits;
 pub mod router;
@@ -15,6 +16,8 @@ use hyper::{Method, StatusCode};
 
 use self::limits::LEGS_MAX;
 use crate::handshake::Handshake;
+use crate::message::Frame;
+use crate::wire::{INVALID_PARAMS, METHOD_NOT_FOUND};
 
 /// The legs of one session, and whether it may have another. `L` is what its driver knows of a leg.
 #[derive(Debug)]
@@ -113,7 +116,7 @@ impl<L> Moves<L> {
             self.health = Health::Well;
         } else if status == StatusCode::BAD_GATEWAY {
             self.handle_break(leg);
-        } else if status == StatusCode::NOT_FOUND && !has_restarted && method == Method::POST {
+        } else if is_missing(status) && !has_restarted && method == Method::POST {
             // To a GET, that may only mean that the server offers no stream.
             self.health = Health::Ended;
         }
@@ -122,9 +125,33 @@ impl<L> Moves<L> {
 }
 
 /// Returns whether a server may be saying that it does not know the session. MCP prescribes 404,
-/// but many servers on the TypeScript SDK answer 400.
+/// but the Python SDK 1.9 to 1.25 and many servers on the TypeScript SDK answer 400.
+///
+/// This is for a driver that streams the body, and so confirms the loss with a ping.
 pub fn denies_session(status: StatusCode) -> bool {
-    matches!(status, StatusCode::NOT_FOUND | StatusCode::BAD_REQUEST)
+    is_missing(status) || status == StatusCode::BAD_REQUEST
+}
+
+/// Returns whether a whole response says that its server does not know the session.
+pub fn has_lost_session(status: StatusCode, body: &[u8]) -> bool {
+    // A 401 usually asks for a login, so only a driver that can read its text may suspect more.
+    if !denies_session(status) && status != StatusCode::UNAUTHORIZED {
+        return false;
+    }
+
+    // These errors are about the request, so they come from a live session.
+    let error_code = Frame::parse(body).messages.pop().and_then(|last| last.seen.error_code);
+    if matches!(error_code, Some(METHOD_NOT_FOUND | INVALID_PARAMS)) {
+        return false;
+    }
+
+    // Only the status that MCP prescribes is believed without an explanation.
+    let text = String::from_utf8_lossy(body).to_lowercase();
+    status == StatusCode::NOT_FOUND || text.contains("session") || text.contains("not initialized")
+}
+
+fn is_missing(status: StatusCode) -> bool {
+    matches!(status, StatusCode::NOT_FOUND | StatusCode::GONE)
 }
 
 #[cfg(test)]
@@ -144,6 +171,31 @@ mod tests {
             }
             moves.handle_status(0, &Method::POST, StatusCode::NOT_FOUND, false);
             assert_eq!((moves.may_move(false), moves.may_move(true)), (has_crashed, false));
+        }
+    }
+
+    #[test]
+    fn a_lost_session_is_told_from_a_refused_request() {
+        let error = |code: i64, text: &str| {
+            format!(r#"{{"jsonrpc":"2.0","id":1,"error":{{"code":{code},"message":"{text}"}}}}"#)
+        };
+        let cases = [
+            (404, String::new(), true),
+            (404, error(METHOD_NOT_FOUND, "no such method"), false),
+            (400, error(-32_000, "No valid session ID"), true),
+            (400, error(-32_000, "Server not initialized"), true),
+            (400, error(INVALID_PARAMS, "session must be a number"), false),
+            (401, "log in".to_owned(), false),
+            (401, "Session expired".to_owned(), true),
+            (410, "Session expired".to_owned(), true),
+            (500, "Session expired".to_owned(), false),
+        ];
+        for (status, body, is_lost) in cases {
+            let status = StatusCode::from_u16(status).unwrap();
+            assert_eq!(has_lost_session(status, body.as_bytes()), is_lost, "{status} {body}");
+            if is_lost && status != StatusCode::UNAUTHORIZED {
+                assert!(denies_session(status), "the gateway would not notice {status}");
+            }
         }
     }
 

@@ -2,6 +2,7 @@
 
 use homing_api::{ApiError, Code};
 use homing_mcp::message::Frame;
+use homing_mcp::moves::has_lost_session;
 use homing_mcp::wire::{self, MESSAGE_BYTES_MAX};
 use http_body_util::{BodyExt, Full, LengthLimitError, Limited};
 use hyper::body::{Bytes, Incoming};
@@ -113,23 +114,8 @@ impl Reply {
     }
 
     /// Returns whether the server rejected the request because it does not know the session.
-    ///
-    /// The specification prescribes 404. The Python SDK 1.9 to 1.25 and the TypeScript sample server
-    /// respond with 400, so the text of similar errors is checked as well.
     pub fn is_session_lost(&self) -> bool {
-        if !matches!(self.status.as_u16(), 400 | 401 | 404 | 410) {
-            return false;
-        }
-        // "Method not found" and "invalid params" come from a live session.
-        if self.rpc_error().is_some_and(|e| {
-            e["code"] == wire::METHOD_NOT_FOUND || e["code"] == wire::INVALID_PARAMS
-        }) {
-            return false;
-        }
-        let text = String::from_utf8_lossy(&self.body).to_lowercase();
-        self.status == StatusCode::NOT_FOUND
-            || text.contains("session")
-            || text.contains("not initialized")
+        has_lost_session(self.status, &self.body)
     }
 
     /// Describes a reply that lacks the expected message.
