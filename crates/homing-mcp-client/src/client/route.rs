@@ -5,7 +5,7 @@ use std::fmt::Display;
 use futures_util::future::BoxFuture;
 use homing_api::ApiError;
 use homing_mcp::message::{Frame, Message};
-use homing_mcp::moves::router::Letter;
+use homing_mcp::moves::router::Outgoing;
 use http_body_util::Full;
 use hyper::body::{Bytes, Incoming};
 use hyper::{HeaderMap, Method, Request, Response};
@@ -25,7 +25,7 @@ pub type Exchange<'a> = BoxFuture<'a, Result<Response<Incoming>, Fault>>;
 /// What a transport is given.
 pub enum Input {
     /// A message for the server.
-    Letter(Letter),
+    Message(Outgoing),
     /// The client will send nothing more, but still waits for responses.
     End,
 }
@@ -77,8 +77,8 @@ impl From<ApiError> for Fault {
 
 /// A transport's way to one server and to its own user.
 pub trait Route: Send + Sync {
-    /// Sends one HTTP request. If it `is_free`, any other server could take it.
-    fn exchange(&self, request: Request<Full<Bytes>>, is_free: bool) -> Exchange<'_>;
+    /// Sends one HTTP request. If it `is_movable`, any other server could take it.
+    fn exchange(&self, request: Request<Full<Bytes>>, is_movable: bool) -> Exchange<'_>;
     /// Sees each reply first, and fails if a daemon has written it in the server's place.
     fn check(&self, posted: Option<&Message>, reply: &Reply) -> Result<(), Fault>;
     /// Takes an event. The stream that it came on waits meanwhile.
@@ -116,16 +116,16 @@ impl dyn Route + '_ {
         method: Method,
         path: &str,
         headers: HeaderMap,
-        letter: Option<&Letter>,
+        outgoing: Option<&Outgoing>,
     ) -> Result<Reply, Fault> {
-        let posted = letter.map(|letter| &letter.message);
+        let posted = outgoing.map(|outgoing| &outgoing.message);
         let body = posted.map_or("", |message| message.line.as_str());
-        let is_free = letter.is_some_and(|letter| letter.is_free);
+        let is_movable = outgoing.is_some_and(|outgoing| outgoing.is_movable);
         let mut path = path.to_owned();
         let mut redirects = 0;
         let response = loop {
             let request = request(&method, &path, headers.clone(), body)?;
-            let response = self.exchange(request, is_free).await?;
+            let response = self.exchange(request, is_movable).await?;
             match redirect(&path, &response) {
                 Some(next) if redirects < REDIRECTS_MAX => path = next,
                 _ => break response,

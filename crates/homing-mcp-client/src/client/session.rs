@@ -15,7 +15,7 @@ use homing_api::tools::ToolProgress;
 use homing_api::{ApiError, Code};
 use homing_gateway::hop::STICKY;
 use homing_mcp::message::{Message, Part};
-use homing_mcp::moves::router::Letter;
+use homing_mcp::moves::router::Outgoing;
 use homing_mcp::wire::{
     DISCOVER, INITIALIZE, INITIALIZED, LATEST_SESSION_VERSION, LISTEN, STATELESS_VERSION,
 };
@@ -241,7 +241,7 @@ impl Session {
         let mut message = self.compose(&id, method, params);
         let mut deliveries = self.board.register(&id, &mut message);
         let _cancellation = Cancellation { session: self, id: &id, method };
-        room.send(Input::Letter(Letter { message, is_free: true }));
+        room.send(Input::Message(Outgoing { message, is_movable: true }));
         loop {
             tokio::select! { biased;
                 Some(delivery) = deliveries.recv() => match delivery {

@@ -11,7 +11,7 @@ use homing_api::{ApiError, Code};
 use homing_mcp::handshake::is_acknowledgement;
 use homing_mcp::headers::SESSION_ID;
 use homing_mcp::message::{Message, NO_ID, Part};
-use homing_mcp::moves::router::Letter;
+use homing_mcp::moves::router::Outgoing;
 use homing_mcp::wire::{METHOD_NOT_FOUND, PING};
 use http_body_util::Full;
 use hyper::body::Bytes;
@@ -135,8 +135,8 @@ impl Switchboard {
             Event::Ended(Ok(()), _) => {}
             Event::Ended(Err(why), mut inputs) => {
                 self.on_loss(None, &why).await;
-                while let Ok(Input::Letter(letter)) = inputs.try_recv() {
-                    self.on_loss(Some(letter.message), &why).await;
+                while let Ok(Input::Message(outgoing)) = inputs.try_recv() {
+                    self.on_loss(Some(outgoing.message), &why).await;
                 }
             }
         }
@@ -262,7 +262,7 @@ impl Outbox {
     /// Queues a message, unless the session has ended or its server has long stopped reading.
     pub(super) fn send(&self, message: Message) {
         if let Some(inputs) = self.0.upgrade() {
-            inputs.try_send(Input::Letter(Letter { message, is_free: false })).ok();
+            inputs.try_send(Input::Message(Outgoing { message, is_movable: false })).ok();
         }
     }
 }

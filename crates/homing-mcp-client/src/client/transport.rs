@@ -20,7 +20,7 @@ use homing_mcp::handshake::Handshake;
 use homing_mcp::headers::{LAST_EVENT_ID, SESSION_ID, VERSION};
 use homing_mcp::message::{Frame, Message, Part};
 use homing_mcp::methods::Effect;
-use homing_mcp::moves::router::Letter;
+use homing_mcp::moves::router::Outgoing;
 use homing_mcp::wire::{HEADER_MISMATCH, LIST_TOOLS};
 use hyper::{HeaderMap, Method, StatusCode};
 use serde_json::json;
@@ -77,30 +77,30 @@ impl Transport {
         tasks.spawn(self.clone().listen());
 
         loop {
-            let letter = tokio::select! { biased;
+            let outgoing = tokio::select! { biased;
                 Some(ended) = tasks.join_next() => {
                     ended.unwrap_or(Ok(()))?;
                     requests.retain(|_, task| !task.is_finished());
                     continue;
                 }
                 input = inputs.recv() => match input {
-                    Some(Input::Letter(letter)) => letter,
+                    Some(Input::Message(outgoing)) => outgoing,
                     Some(Input::End) => continue,
                     None => return Ok(()),
                 },
             };
 
-            let message = &letter.message;
+            let message = &outgoing.message;
             if let Some(why) = self.departure.get()
-                && letter.is_free
+                && outgoing.is_movable
             {
-                self.leave(Some(letter.message), why.clone()).await;
+                self.leave(Some(outgoing.message), why.clone()).await;
             } else if Handshake::begins(&message.seen) {
                 // This runs in the loop itself, because later messages need its session.
-                self.initialize(letter, tasks).await?;
+                self.initialize(outgoing, tasks).await?;
             } else if let Some(id) = message.request_id().map(str::to_owned) {
                 // Each request has a task of its own, so that a slow one holds up no other.
-                requests.insert(id, tasks.spawn(self.clone().serve_request(letter)));
+                requests.insert(id, tasks.spawn(self.clone().serve_request(outgoing)));
             } else {
                 // This closes the request's stream, which is how a stateless request is cancelled.
                 if let Some(task) = message.seen.cancels.as_ref().and_then(|id| requests.remove(id))
@@ -109,11 +109,11 @@ impl Transport {
                 }
 
                 // Notifications and replies are sent in order.
-                let result = self.notify(&letter).await;
-                if letter.message.response_id().is_some() && self.is_outage(&result) {
-                    tasks.spawn(self.clone().repeat_reply(letter));
+                let result = self.notify(&outgoing).await;
+                if outgoing.message.response_id().is_some() && self.is_outage(&result) {
+                    tasks.spawn(self.clone().repeat_reply(outgoing));
                 } else {
-                    self.report(letter.message, result.map(|()| None)).await?;
+                    self.report(outgoing.message, result.map(|()| None)).await?;
                 }
             }
         }
@@ -121,20 +121,20 @@ impl Transport {
 
     async fn initialize(
         self: &Arc<Self>,
-        letter: Letter,
+        outgoing: Outgoing,
         tasks: &mut Tasks,
     ) -> Result<(), ApiError> {
-        let reply = match self.find_endpoint(&letter, tasks).await {
+        let reply = match self.find_endpoint(&outgoing, tasks).await {
             Ok(Some(reply)) => reply,
-            Ok(None) => return self.clone().serve_request(letter).await,
-            Err(failure) => return self.report(letter.message, Err(failure)).await,
+            Ok(None) => return self.clone().serve_request(outgoing).await,
+            Err(failure) => return self.report(outgoing.message, Err(failure)).await,
         };
         let (done, negotiated) = tokio::sync::oneshot::channel::<()>();
         let this = self.clone();
         tasks.spawn(async move {
-            let result = this.negotiate(&letter.message, reply).await;
+            let result = this.negotiate(&outgoing.message, reply).await;
             drop(done);
-            this.report(letter.message, result.map(Some).map_err(Fault::from)).await
+            this.report(outgoing.message, result.map(Some).map_err(Fault::from)).await
         });
         // A script may send more messages without waiting, and they need the session too.
         timeout(HANDSHAKE_TIMEOUT, negotiated).await.ok();
@@ -144,7 +144,7 @@ impl Transport {
     /// Posts the first message of a session. Returns no reply if the server uses HTTP+SSE.
     async fn find_endpoint(
         &self,
-        letter: &Letter,
+        outgoing: &Outgoing,
         tasks: &mut Tasks,
     ) -> Result<Option<Reply>, Fault> {
         if self.session.sse_endpoint.get().is_some() {
@@ -152,7 +152,7 @@ impl Transport {
         }
         let mut first = None;
         for path in self.session.paths() {
-            let reply = self.post_at(path, letter, &HeaderMap::new()).await?;
+            let reply = self.post_at(path, outgoing, &HeaderMap::new()).await?;
             if !reply.is_wrong_endpoint() {
                 return Ok(Some(reply));
             }
@@ -196,21 +196,25 @@ impl Transport {
         Ok(response)
     }
 
-    async fn serve_request(self: Arc<Self>, letter: Letter) -> Result<(), ApiError> {
+    async fn serve_request(self: Arc<Self>, outgoing: Outgoing) -> Result<(), ApiError> {
         let result = match self.session.sse_endpoint.get() {
-            Some(endpoint) => self.call_sse(endpoint, &letter).await,
-            None => self.call_with_headers(&letter).await.map(Some),
+            Some(endpoint) => self.call_sse(endpoint, &outgoing).await,
+            None => self.call_with_headers(&outgoing).await.map(Some),
         };
-        if result.is_err() && letter.message.seen.effect() == Effect::Listens {
+        if result.is_err() && outgoing.message.seen.effect() == Effect::Listens {
             sleep(SUBSCRIPTION_DELAY).await;
         }
-        self.report(letter.message, result).await
+        self.report(outgoing.message, result).await
     }
 
     /// Posts a request of HTTP+SSE. Its response comes on the stream, unless it is turned away.
-    async fn call_sse(&self, endpoint: &str, letter: &Letter) -> Result<Option<Message>, Fault> {
-        let reply = self.post_at(endpoint, letter, &HeaderMap::new()).await?;
-        match letter.message.request_id().zip(reply.rpc_error()) {
+    async fn call_sse(
+        &self,
+        endpoint: &str,
+        outgoing: &Outgoing,
+    ) -> Result<Option<Message>, Fault> {
+        let reply = self.post_at(endpoint, outgoing, &HeaderMap::new()).await?;
+        match outgoing.message.request_id().zip(reply.rpc_error()) {
             Some((id, error)) => Ok(Some(Message::error_response(id, &error))),
             None => self.accepted(&reply).map(|()| None),
         }
@@ -244,15 +248,15 @@ impl Transport {
     }
 
     /// Sends a notification or a reply.
-    async fn notify(&self, letter: &Letter) -> Result<(), Fault> {
-        let seen = &letter.message.seen;
+    async fn notify(&self, outgoing: &Outgoing) -> Result<(), Fault> {
+        let seen = &outgoing.message.seen;
         if let Some(endpoint) = self.session.sse_endpoint.get() {
-            return self.accepted(&self.post_at(endpoint, letter, &HeaderMap::new()).await?);
+            return self.accepted(&self.post_at(endpoint, outgoing, &HeaderMap::new()).await?);
         }
         if seen.cancels.is_some() && self.session.headers().is_empty() {
             return Ok(());
         }
-        let reply = self.post(letter, &self.headers(&letter.message)).await?;
+        let reply = self.post(outgoing, &self.headers(&outgoing.message)).await?;
         if seen.effect() == Effect::Opens {
             self.session.terms.send_modify(|terms| terms.is_initialized = true);
         }
@@ -260,16 +264,16 @@ impl Transport {
     }
 
     /// Waits out an outage with a reply, which no other server could take.
-    async fn repeat_reply(self: Arc<Self>, letter: Letter) -> Result<(), ApiError> {
+    async fn repeat_reply(self: Arc<Self>, outgoing: Outgoing) -> Result<(), ApiError> {
         let mut result = Ok(());
         for _ in 0..RESUME_FAILURES_MAX {
             sleep(RESUME_DELAY).await;
-            result = self.notify(&letter).await;
+            result = self.notify(&outgoing).await;
             if !self.is_outage(&result) {
                 break;
             }
         }
-        self.report(letter.message, result.map(|()| None)).await
+        self.report(outgoing.message, result.map(|()| None)).await
     }
 
     fn is_outage(&self, result: &Result<(), Fault>) -> bool {
@@ -277,24 +281,24 @@ impl Transport {
     }
 
     /// Sends a request; after a header mismatch, reloads the tool's annotations and retries once.
-    async fn call_with_headers(&self, letter: &Letter) -> Result<Message, Fault> {
-        let response = self.call(letter).await?;
-        let seen = &letter.message.seen;
+    async fn call_with_headers(&self, outgoing: &Outgoing) -> Result<Message, Fault> {
+        let response = self.call(outgoing).await?;
+        let seen = &outgoing.message.seen;
         let is_mismatch = response.seen.error_code == Some(HEADER_MISMATCH);
         if !is_mismatch || !seen.is_tool_call() || seen.version.is_none() {
             return Ok(response);
         }
-        let request = letter.message.to_value();
+        let request = outgoing.message.to_value();
         let mut params = json!({ "_meta": request["params"]["_meta"] });
         for _ in 0..PAGES_MAX {
             let id = format!("homing-tools-{}", request["id"]);
             let list =
                 json!({ "jsonrpc": "2.0", "id": id, "method": LIST_TOOLS, "params": params });
-            let list = Letter { message: Message::new(&list), is_free: letter.is_free };
+            let list = Outgoing { message: Message::new(&list), is_movable: outgoing.is_movable };
             let page = self.call(&list).await?.to_value();
             let mut tools = page["result"]["tools"].as_array().into_iter().flatten();
             if tools.any(|tool| tool["name"] == request["params"]["name"]) {
-                return self.call(letter).await;
+                return self.call(outgoing).await;
             }
             let Some(cursor) = page["result"]["nextCursor"].as_str() else { break };
             params["cursor"] = cursor.into();
@@ -302,10 +306,10 @@ impl Transport {
         Ok(response)
     }
 
-    async fn call(&self, letter: &Letter) -> Result<Message, Fault> {
-        let request = &letter.message;
+    async fn call(&self, outgoing: &Outgoing) -> Result<Message, Fault> {
+        let request = &outgoing.message;
         let headers = self.headers(request);
-        let reply = self.post(letter, &headers).await?;
+        let reply = self.post(outgoing, &headers).await?;
         let response = self.read_response(request, reply, &headers).await?;
         if !request.lists_tools() || request.seen.version.is_none() {
             return Ok(response);
@@ -454,10 +458,10 @@ impl Transport {
     }
 
     /// Posts a message, trying each candidate path until the endpoint is known.
-    async fn post(&self, letter: &Letter, headers: &HeaderMap) -> Result<Reply, Fault> {
+    async fn post(&self, outgoing: &Outgoing, headers: &HeaderMap) -> Result<Reply, Fault> {
         let mut first = None;
         for path in self.session.paths() {
-            let reply = self.post_at(path, letter, headers).await?;
+            let reply = self.post_at(path, outgoing, headers).await?;
             if !reply.is_wrong_endpoint() {
                 return Ok(reply);
             }
@@ -469,10 +473,10 @@ impl Transport {
     async fn post_at(
         &self,
         path: &str,
-        letter: &Letter,
+        outgoing: &Outgoing,
         headers: &HeaderMap,
     ) -> Result<Reply, Fault> {
-        let reply = self.route.send(Method::POST, path, headers.clone(), Some(letter)).await?;
+        let reply = self.route.send(Method::POST, path, headers.clone(), Some(outgoing)).await?;
         if headers.contains_key(SESSION_ID) && reply.is_session_lost() {
             return Err(Fault::Unread(self.lose_session(&reply)));
         }

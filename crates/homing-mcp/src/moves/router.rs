@@ -27,18 +27,18 @@ pub enum Output {
     /// Delivers a message to the client.
     Client(Message),
     /// Sends a message to a leg.
-    Server(u32, Letter),
+    Server(u32, Outgoing),
     /// The leg gets nothing more.
     Close(u32),
 }
 
 /// A message on its way to a server.
 #[derive(Debug)]
-pub struct Letter {
+pub struct Outgoing {
     /// The message.
     pub message: Message,
     /// Whether any other server could take it.
-    pub is_free: bool,
+    pub is_movable: bool,
 }
 
 /// One client's messages on their way to and from the legs of its session.
@@ -103,7 +103,7 @@ impl Router {
             self.requests.insert(id.to_owned(), Request { copy, ..Request::default() });
         }
         match self.take_holder(&message.seen) {
-            Some(leg) => self.send(leg, Letter { message, is_free: false }),
+            Some(leg) => self.send(leg, Outgoing { message, is_movable: false }),
             None => self.waiting.push_back(message),
         }
     }
@@ -120,7 +120,7 @@ impl Router {
         };
         if let Some(leg) = self.moves.legs.get_mut(&number) {
             leg.questions.retain(|question| question.id != message.seen.id);
-            self.send(number, Letter { message, is_free: false });
+            self.send(number, Outgoing { message, is_movable: false });
         }
     }
 
@@ -135,7 +135,7 @@ impl Router {
             None => Vec::from_iter(self.ready_leg()),
         };
         for leg in legs {
-            self.send(leg, Letter { message: message.clone(), is_free: false });
+            self.send(leg, Outgoing { message: message.clone(), is_movable: false });
         }
     }
 
@@ -155,14 +155,14 @@ impl Router {
         Some(leg)
     }
 
-    fn send(&mut self, leg: u32, letter: Letter) {
-        let message = &letter.message;
+    fn send(&mut self, leg: u32, outgoing: Outgoing) {
+        let message = &outgoing.message;
         self.moves.handshake.note(&message.seen, &message.line);
         if let Some(request) = message.request_id().and_then(|id| self.requests.get_mut(id)) {
             request.leg = Some(leg);
             request.sends += 1;
         }
-        self.outputs.push_back(Output::Server(leg, letter));
+        self.outputs.push_back(Output::Server(leg, outgoing));
     }
 
     /// Makes a new leg the current one, and returns its number. If it `resumes` the session of the
@@ -183,8 +183,9 @@ impl Router {
     fn replay(&mut self, number: u32) {
         let Some(leg) = self.moves.legs.get_mut(&number) else { return };
         while let Some(step) = leg.replay.front() {
-            let letter = Letter { message: Message::of_line(step.text.clone()), is_free: false };
-            self.outputs.push_back(Output::Server(number, letter));
+            let outgoing =
+                Outgoing { message: Message::of_line(step.text.clone()), is_movable: false };
+            self.outputs.push_back(Output::Server(number, outgoing));
             if step.id.is_some() {
                 break;
             }
@@ -367,7 +368,7 @@ impl Router {
         while let Some(leg) = self.ready_leg()
             && let Some(message) = self.waiting.pop_front()
         {
-            self.send(leg, Letter { message, is_free: true });
+            self.send(leg, Outgoing { message, is_movable: true });
         }
         if let Some(leg) = self.moves.legs.keys().copied().find(|leg| !self.is_needed(*leg)) {
             self.close(leg);

@@ -26,7 +26,7 @@ fn outputs(router: &mut Router) -> String {
     };
     let texts = std::iter::from_fn(|| router.poll_output()).map(|output| match output {
         Output::Client(message) => format!("client:{}", id(message)),
-        Output::Server(leg, letter) => format!("{leg}:{}", id(letter.message)),
+        Output::Server(leg, outgoing) => format!("{leg}:{}", id(outgoing.message)),
         Output::Close(leg) => format!("{leg}:close"),
     });
     texts.collect::<Vec<_>>().join(" ")

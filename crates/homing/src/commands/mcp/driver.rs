@@ -6,7 +6,7 @@ use std::sync::Arc;
 use homing_api::client::RawStream;
 use homing_api::streams::Protocol;
 use homing_api::{ApiError, Code};
-use homing_mcp::moves::router::{Letter, Output, Router};
+use homing_mcp::moves::router::{Outgoing, Output, Router};
 use homing_mcp_client::client::http_session::HttpSession;
 use homing_mcp_client::client::route::{Event, Input};
 use homing_mcp_client::client::transport;
@@ -166,7 +166,7 @@ impl<'a> Driver<'a> {
         while let Some(output) = self.router.poll_output() {
             match output {
                 Output::Client(message) => self.remote.client.deliver(message).await,
-                Output::Server(number, letter) => self.send(number, letter),
+                Output::Server(number, outgoing) => self.send(number, outgoing),
                 Output::Close(number) => {
                     if let Some(transport) = self.legs.get_mut(&number) {
                         transport.inputs = None;
@@ -176,9 +176,9 @@ impl<'a> Driver<'a> {
         }
     }
 
-    fn send(&self, number: u32, letter: Letter) {
+    fn send(&self, number: u32, outgoing: Outgoing) {
         if let Some(inputs) = self.legs.get(&number).and_then(|it| it.inputs.as_ref()) {
-            inputs.try_send(Input::Letter(letter)).ok();
+            inputs.try_send(Input::Message(outgoing)).ok();
         }
     }
 
@@ -294,7 +294,7 @@ impl<'a> Driver<'a> {
                 }
             }
             Event::Warning(text) => output::inform(&format!("warning: {text}")),
-            Event::Reply(message) => self.send(number, Letter { message, is_free: false }),
+            Event::Reply(message) => self.send(number, Outgoing { message, is_movable: false }),
             Event::Left(unread, error) => {
                 let has_failed = unread.is_some();
                 if let Some(message) = unread {
@@ -323,8 +323,8 @@ impl<'a> Driver<'a> {
                 };
 
                 // What is still in the leg's queue has never reached the server.
-                while let Ok(Input::Letter(letter)) = inputs.try_recv() {
-                    self.router.handle_unread(number, letter.message, &error);
+                while let Ok(Input::Message(outgoing)) = inputs.try_recv() {
+                    self.router.handle_unread(number, outgoing.message, &error);
                 }
                 return self.on_end(number, error);
             }

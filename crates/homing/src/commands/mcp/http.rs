@@ -24,11 +24,12 @@ pub(super) struct HostRoute {
 }
 
 impl Route for HostRoute {
-    fn exchange(&self, request: Request<Full<Bytes>>, is_free: bool) -> Exchange<'_> {
+    fn exchange(&self, request: Request<Full<Bytes>>, is_movable: bool) -> Exchange<'_> {
         Box::pin(async move {
-            let stream = self.leg.remote.open_at(&self.holder, is_free).await.map_err(|error| {
-                if is_gone(&error) { Fault::Unread(error) } else { Fault::Other(error) }
-            })?;
+            let stream =
+                self.leg.remote.open_at(&self.holder, is_movable).await.map_err(|error| {
+                    if is_gone(&error) { Fault::Unread(error) } else { Fault::Other(error) }
+                })?;
             Ok(self.leg.remote.tunnel.exchange(stream, request).await?)
         })
     }

@@ -79,14 +79,14 @@ impl Remote {
         }
     }
 
-    /// Opens another stream to a host. For a request that `is_free`, a silent member is left soon.
+    /// Opens another stream to a host. For a request that `is_movable`, a silent member is left soon.
     pub(super) async fn open_at(
         &self,
         holder: &Holder,
-        is_free: bool,
+        is_movable: bool,
     ) -> Result<RawStream, ApiError> {
         let opening = self.tunnel.open_at(holder);
-        if !is_free || !is_tag(&self.tunnel.peer) {
+        if !is_movable || !is_tag(&self.tunnel.peer) {
             return opening.await;
         }
         timeout(MEMBER_TIMEOUT, opening).await.unwrap_or_else(|_| {

@@ -5,7 +5,7 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use homing_api::client::RawStream;
 use homing_api::streams::StreamState;
 use homing_api::{ApiError, Code, HOMING};
-use homing_mcp::moves::router::Letter;
+use homing_mcp::moves::router::Outgoing;
 use homing_mcp_client::client::route::{Event, Input, Inputs};
 use homing_streams::lines;
 use tokio::io::{AsyncBufRead, AsyncBufReadExt, AsyncWrite, AsyncWriteExt, BufReader};
@@ -89,7 +89,7 @@ impl Stdio {
         writer: &mut (impl AsyncWrite + Unpin),
         inputs: &mut Inputs,
     ) -> Result<(), ApiError> {
-        while let Some(Input::Letter(Letter { message, .. })) = inputs.recv().await {
+        while let Some(Input::Message(Outgoing { message, .. })) = inputs.recv().await {
             self.has_asked.fetch_or(message.request_id().is_some(), Ordering::Relaxed);
             lines::write_line(writer, message.line).await?;
         }
