@@ -31,7 +31,7 @@ pub struct AnchorConfig {
     pub passphrase_file: Option<PathBuf>,
     /// Whether to anchor every update. Off by default, because a checkpoint has a fixed cost.
     pub updates: bool,
-    /// Updates in one transaction. Default 1.
+    /// The maximum number of updates in one transaction. Default 100.
     pub batch: usize,
     /// The minimum time between anchors. Default ten minutes.
     pub interval: Duration,

@@ -24,8 +24,8 @@ pub struct MessagesConfig {
 /// Mutable references.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct ReferencesConfig {
-    /// The lifetime used when `publish` specifies none. Default 7 days, because only the owner can
-    /// renew a reference and it may be offline for a weekend.
+    /// The lifetime of a new reference if `publish` specifies none. The default, exactly 7 days,
+    /// marks a reference that lasts until it is withdrawn.
     pub lifetime: Duration,
     /// Other agents' references to keep alive. Default: none.
     pub keep: Vec<String>,
