@@ -123,6 +123,16 @@ fn overlapping_work_without_pause_neither_fails_nor_holds_up_a_restart() {
 }
 
 #[test]
+fn a_session_outlives_the_callers_daemon() {
+    let (_relay, caller, host, _) = pair();
+    expose_worker(&host, &[]);
+    let mut client = open_session(&caller, &["--retry"]);
+    let old = pid(&mut client);
+    caller.json(&["restart", "--grace", "0"]);
+    assert_ne!(pid(&mut client), old);
+}
+
+#[test]
 fn a_session_that_cannot_move_finishes_its_work_and_then_ends() {
     let sticky: &[&str] = &["--sticky"];
     for (options, flags) in [(&[][..], &[][..]), (sticky, TRANSPORTS[0]), (sticky, TRANSPORTS[1])] {

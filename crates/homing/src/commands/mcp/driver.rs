@@ -144,9 +144,8 @@ impl<'a> Driver<'a> {
 
     /// Keeps new work from a stdio server whose host drains. Over HTTP, the host turns it away.
     ///
-    /// It asks before every message, because a drain may have begun since the last one. That takes
-    /// about 0.3 ms, so a session carries some 2,000 messages a second. A session that cannot move
-    /// uses its host to the end.
+    /// It asks before every message, because a drain may have begun since the last one. That costs
+    /// one request to the local daemon. A session that cannot move uses its host to the end.
     async fn check_host(&mut self) -> Result<(), ApiError> {
         if self.router.waiting() > 0
             && self.remote.retry

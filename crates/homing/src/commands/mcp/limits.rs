@@ -6,6 +6,8 @@ use std::time::Duration;
 pub(super) const IN_FLIGHT_MAX: usize = 256;
 /// The queue length in each direction; a full queue blocks its sender.
 pub(super) const QUEUE_MAX: usize = 16;
+/// The size of one read, which is that of a pipe. Each read of standard input wakes a thread.
+pub(super) const READ_BYTES_MAX: usize = 64 * 1_024;
 /// How many servers in a row may be lost without any output before `--retry` gives up.
 pub(super) const SILENT_LEGS_MAX: u32 = 5;
 /// The messages that may wait for a server. Further ones block the client.

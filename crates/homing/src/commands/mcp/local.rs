@@ -10,7 +10,7 @@ use homing_streams::lines::{read_frame, write_line};
 use tokio::io::BufReader;
 use tokio::sync::{Mutex, mpsc};
 
-use super::limits::QUEUE_MAX;
+use super::limits::{QUEUE_MAX, READ_BYTES_MAX};
 use super::requests::Requests;
 
 #[derive(Debug)]
@@ -36,7 +36,7 @@ impl LocalClient {
     }
 
     async fn read_stdin(self: Arc<Self>, messages: mpsc::Sender<Message>) {
-        let mut stdin = BufReader::new(tokio::io::stdin());
+        let mut stdin = BufReader::with_capacity(READ_BYTES_MAX, tokio::io::stdin());
         while let Ok(Some(frame)) = read_frame(&mut stdin).await {
             let mut forward = Vec::new();
             self.update(|requests| forward = requests.on_input(frame)).await;

@@ -7,7 +7,7 @@ use std::time::Duration;
 use homing_api::client::RawStream;
 use homing_api::streams::StreamState;
 use homing_api::trust::TrustState;
-use homing_api::{ApiError, Code};
+use homing_api::{ApiError, Client, Code};
 use homing_mcp_client::client::headers::ToolHeaders;
 use homing_mcp_client::tunnel::{Holder, Tunnel, is_outage};
 use homing_os::spelling::is_tag;
@@ -27,6 +27,8 @@ pub(super) struct Remote {
     pub(super) client: Arc<LocalClient>,
     pub(super) retry: bool,
     pub(super) tools: Mutex<ToolHeaders>,
+    /// Asks about streams, on a connection that it keeps. A stream uses up its own connection.
+    daemon: Client,
     timeout: Option<Duration>,
     has_connected: AtomicBool,
 }
@@ -39,6 +41,7 @@ impl Remote {
         timeout: Option<Duration>,
     ) -> Self {
         Self {
+            daemon: tunnel.client.clone().keep_connections(),
             tunnel,
             client,
             retry,
@@ -97,13 +100,13 @@ impl Remote {
 
     /// Returns whether the other end of a stream is about to stop, or has just done so.
     pub(super) async fn is_leaving(&self, stream_id: u64) -> bool {
-        let report = self.tunnel.client.stream_outcome(stream_id).await;
+        let report = self.daemon.stream_outcome(stream_id).await;
         report.is_ok_and(|it| it.peer_is_leaving || it.state != StreamState::Open)
     }
 
     /// Returns whether a stream's service was exposed with `--sticky`.
     pub(super) async fn is_sticky(&self, stream_id: u64) -> bool {
-        self.tunnel.client.stream_outcome(stream_id).await.is_ok_and(|report| report.sticky)
+        self.daemon.stream_outcome(stream_id).await.is_ok_and(|report| report.sticky)
     }
 
     /// Returns whether an idle session looks for another host after this error, or waits for its own.

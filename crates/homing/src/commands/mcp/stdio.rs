@@ -12,7 +12,7 @@ use tokio::io::{AsyncBufRead, AsyncBufReadExt, AsyncWrite, AsyncWriteExt, BufRea
 use tokio::time::{sleep, timeout};
 
 use super::leg::Leg;
-use super::limits::{RETRY_DELAY, SHUTDOWN_TIMEOUT, SILENCE_NOTICE_DELAY};
+use super::limits::{READ_BYTES_MAX, RETRY_DELAY, SHUTDOWN_TIMEOUT, SILENCE_NOTICE_DELAY};
 use crate::output;
 
 struct Stdio {
@@ -42,7 +42,7 @@ impl Stdio {
     async fn forward(&self, stream: RawStream, inputs: &mut Inputs) -> Result<(), ApiError> {
         let daemon = &self.leg.remote.tunnel.client;
         let (reader, mut writer) = tokio::io::split(stream.io);
-        let mut reader = BufReader::with_capacity(64 * 1_024, reader);
+        let mut reader = BufReader::with_capacity(READ_BYTES_MAX, reader);
         let received = tokio::select! {
             // Nothing is written to a stream that is known to have ended.
             biased;
