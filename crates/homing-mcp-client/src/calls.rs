@@ -136,20 +136,19 @@ impl Calls {
         client: &'a Sessions,
         server: &'a str,
         method: &'a str,
-        params: RawObject,
+        params: &'a RawObject,
         on_news: OnNews<'a>,
     ) -> BoxFuture<'a, Result<Answered<Message>, ApiError>> {
         Box::pin(async move {
             let target = self.target(server, false).await?;
             let send = move |session: Arc<Session>, list_changes: ListChanges| {
-                let params = params.clone();
                 let on_news = move |news: News| {
                     list_changes.note(&news);
                     on_news(news);
                 };
                 async move {
                     let (value, headers) = session.exchange(method, params, &on_news).await?;
-                    let refusal = session.result(&value).err().map(ApiError::from);
+                    let refusal = session.check_result(&value).err().map(ApiError::from);
                     match refusal {
                         // The host answers in place of a process that has exited.
                         Some(error) if error.code == Code::StreamBroken => {

@@ -89,7 +89,7 @@ impl RemoteClients {
         let params = serde_json::from_str(request.params.get())
             .map_err(|_| ApiError::new(Code::Usage, "the parameters must be a JSON object"))?;
         let on_news = |news: News| client.questions.pass(server, news, reporter, event);
-        let done = self.calls.request(&client.sessions, server, method, params, &on_news).await?;
+        let done = self.calls.request(&client.sessions, server, method, &params, &on_news).await?;
         let response = ToolResponse {
             member: done.member,
             has_state: done.has_state,

@@ -16,7 +16,6 @@ use homing_mcp::wire::{
     SESSION_VERSIONS, STATELESS_VERSION, UNSUPPORTED_VERSION,
 };
 use parking_lot::Mutex;
-use serde::de::DeserializeOwned;
 use serde_json::value::RawValue;
 use serde_json::{Value, json};
 use tokio::sync::watch;
@@ -64,13 +63,13 @@ pub struct Request {
 }
 
 impl Request {
-    /// Reads the parameters.
+    /// Reads the parameters of `tools/call`.
     ///
     /// # Errors
-    /// The JSON-RPC error for invalid ones.
-    pub fn parse<T: DeserializeOwned>(&self) -> Result<T, Value> {
-        serde_json::from_str(raw(&self.params).get())
-            .map_err(|error| rpc_error(INVALID_PARAMS, &error.to_string()))
+    /// The JSON-RPC error for a call that names no tool.
+    pub fn call_params(&self) -> Result<CallParams<'_>, Value> {
+        CallParams::of(&self.params)
+            .ok_or_else(|| rpc_error(INVALID_PARAMS, "`name` must be the name of a tool"))
     }
 
     /// Answers for a server that lacks the method. Clients ask for lists that were never offered.

@@ -5,6 +5,7 @@
 
 use std::borrow::Cow;
 
+use homing_api::json_size::has_too_many_values;
 use homing_api::{ApiError, Code};
 use hyper::header::HeaderName;
 use serde_json::value::RawValue;
@@ -23,7 +24,8 @@ pub use crate::observe::parts::Part;
 
 /// The ID of the response to a request whose own ID is unknown.
 pub const NO_ID: &str = "null";
-/// How many messages of a defective batch get an error. No peer has more requests pending.
+/// The messages in one batch, and how many of a defective one get an error. No peer has more
+/// requests pending.
 const ENVELOPES_MAX: usize = 1_024;
 
 /// A request, response or notification.
@@ -60,6 +62,13 @@ impl Message {
     /// Creates a message from its value.
     pub fn new(value: &Value) -> Self {
         Self::of_line(value.to_string())
+    }
+
+    /// Builds a request. `id` and `params` are JSON.
+    pub fn request(id: &str, method: &str, params: &str) -> Self {
+        let method = Value::from(method);
+        let text = format!(r#"{{"jsonrpc":"2.0","id":{id},"method":{method},"params":{params}}}"#);
+        Self::of_line(one_line(text))
     }
 
     /// Builds the response to the request `id`. `result` is JSON on one line.
@@ -133,6 +142,12 @@ impl Message {
         self.parts.find(part).is_some()
     }
 
+    /// Returns whether the message has a result that is a JSON object, without reading it.
+    pub fn has_object_result(&self) -> bool {
+        let rest = self.parts.find(Part::Result).and_then(|result| self.line.get(result.start..));
+        rest.is_some_and(|rest| rest.trim_start().starts_with('{'))
+    }
+
     /// Returns a part as JSON text.
     pub fn json(&self, part: Part) -> Option<&str> {
         self.line.get(self.parts.find(part)?).map(str::trim)
@@ -173,8 +188,12 @@ impl Message {
         all.into_iter().filter_map(|(header, text)| Some((header, text?)))
     }
 
-    /// Parses all of the text, which is slow. It is `null` if Rust cannot represent it.
+    /// Parses all of the text, which is slow. It is `null` if Rust cannot represent it, or if
+    /// it is a request with too many values.
     pub fn to_value(&self) -> Value {
+        if self.seen.method.is_some() && has_too_many_values(self.line.as_bytes()) {
+            return Value::Null;
+        }
         serde_json::from_str(&replace_lone_surrogates(&self.line)).unwrap_or_default()
     }
 }
@@ -218,7 +237,16 @@ impl Frame {
         let is_batch = text.starts_with('[');
         let items: Vec<&RawValue> =
             if is_batch { serde_json::from_str(text)? } else { vec![serde_json::from_str(text)?] };
-        let messages = items.iter().map(|item| message(one_line(item.get()))).collect();
+
+        // A message takes hundreds of bytes, and 16 MiB have room for eight million of them.
+        if items.len() > ENVELOPES_MAX {
+            let mut envelopes = Envelopes::default();
+            envelopes.push(text.as_bytes());
+            let why = format!("the batch has more than {ENVELOPES_MAX} messages");
+            return Ok(envelopes.into_frame(ApiError::new(Code::LimitReached, why)));
+        }
+
+        let messages = items.iter().map(|item| message(one_line(item.get().to_owned()))).collect();
         Ok(Self { messages, is_batch, defect: None })
     }
 
@@ -238,10 +266,10 @@ impl Frame {
 }
 
 /// Valid JSON has line breaks only between tokens.
-fn one_line(json: &str) -> String {
+fn one_line(json: String) -> String {
     match memchr::memchr2(b'\n', b'\r', json.as_bytes()) {
         Some(_) => json.replace(['\n', '\r'], " "),
-        None => json.to_owned(),
+        None => json,
     }
 }
 
@@ -294,6 +322,23 @@ mod tests {
             frame.messages.iter().map(|m| (m.request_id(), m.response_id())).collect();
         assert_eq!(ids, [(Some(r#""1""#), None), (None, Some("1")), (None, None)]);
         assert!(frame.messages[1].has(Part::Result) && !frame.messages[1].has(Part::Error));
+    }
+
+    #[test]
+    fn only_an_object_counts_as_a_result_even_after_the_id_has_changed() {
+        let results = [("{}", true), (r#" {"a":{"b":1},"c":2}"#, true), ("[{}]", false)];
+        for (result, is_object) in results.into_iter().chain([(r#""{""#, false), ("7", false)]) {
+            let mut response = Message::response("1", result);
+            response.replace(Part::Id, r#""a longer one""#);
+            assert_eq!(response.has_object_result(), is_object, "{result}");
+        }
+        assert!(!Message::error_response("1", &json!({ "result": {} })).has_object_result());
+    }
+
+    #[test]
+    fn a_request_is_written_on_one_line() {
+        let request = Message::request("1", "a/b", "{\r\n\"x\":1}");
+        assert_eq!(request.line, r#"{"jsonrpc":"2.0","id":1,"method":"a/b","params":{  "x":1}}"#);
     }
 
     #[test]

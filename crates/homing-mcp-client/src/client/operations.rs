@@ -86,7 +86,7 @@ impl Session {
 
         for _ in 0..QUESTION_ROUNDS_MAX {
             let (response, headers) =
-                self.exchange(CALL_TOOL, params.clone(), &on_news).await.map_err(name_tool)?;
+                self.exchange(CALL_TOOL, &params, &on_news).await.map_err(name_tool)?;
             let result = self.result(&response).map_err(name_tool)?;
             let mut members: RawObject = serde_json::from_str(result.get()).unwrap_or_default();
             if members.get("resultType").is_none_or(|it| it.get() == r#""complete""#) {

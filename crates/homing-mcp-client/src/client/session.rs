@@ -31,6 +31,7 @@ use super::link::Link;
 use super::route::Input;
 use super::switchboard::{Delivery, SUBSCRIPTION, Switchboard};
 use super::transport;
+use crate::entry::values::{member, part};
 
 pub(crate) use super::switchboard::{News, Owner, Question};
 
@@ -182,7 +183,7 @@ impl Session {
         }
         if !filter.is_empty() && !self.board.is_subscribed.swap(true, Ordering::Relaxed) {
             let params = RawObject::from([("notifications".into(), raw(&filter))]);
-            self.board.outbox.send(self.compose(SUBSCRIPTION, LISTEN, params));
+            self.board.outbox.send(self.compose(SUBSCRIPTION, LISTEN, &params));
         }
     }
 
@@ -221,14 +222,14 @@ impl Session {
         params: RawObject,
         on_news: OnNews<'_>,
     ) -> Result<Message, Failure> {
-        Ok(self.exchange(method, params, on_news).await?.0)
+        Ok(self.exchange(method, &params, on_news).await?.0)
     }
 
     /// Works like [`Self::request`], and also returns the headers of the HTTP reply.
     pub(crate) async fn exchange(
         &self,
         method: &str,
-        params: RawObject,
+        params: &RawObject,
         on_news: OnNews<'_>,
     ) -> Result<(Message, HeaderMap), Failure> {
         if let Some(why) = self.loss() {
@@ -259,18 +260,25 @@ impl Session {
         method: &str,
         params: RawObject,
     ) -> Result<(Message, HeaderMap), Failure> {
-        let answer = self.exchange(method, params, &|news| self.board.tell_owner(news)).await?;
+        let answer = self.exchange(method, &params, &|news| self.board.tell_owner(news)).await?;
         self.check(&answer.0)?;
         Ok(answer)
     }
 
     /// Returns the result in a response, as the server has written it.
     pub(crate) fn result(&self, response: &Message) -> Result<Box<RawValue>, Failure> {
+        self.check_result(response)?;
+        part(&response.line, "result").ok_or_else(|| self.malformed())
+    }
+
+    /// Fails like [`Self::result`], but does not read the result, which may be large.
+    pub(crate) fn check_result(&self, response: &Message) -> Result<(), Failure> {
         self.check(response)?;
-        let mut members: RawObject = serde_json::from_str(&response.line).unwrap_or_default();
-        let result = members.remove("result").filter(|it| it.get().starts_with('{'));
-        let why = "its result is not a JSON object";
-        result.ok_or_else(|| self.board.link.failure(&Value::Null, why).into())
+        if response.has_object_result() { Ok(()) } else { Err(self.malformed()) }
+    }
+
+    fn malformed(&self) -> Failure {
+        self.board.link.failure(&Value::Null, "its result is not a JSON object").into()
     }
 
     fn check(&self, response: &Message) -> Result<(), Failure> {
@@ -282,10 +290,9 @@ impl Session {
         Err(Failure::Refused(code.unwrap_or_default(), error))
     }
 
-    fn compose(&self, id: &str, method: &str, mut params: RawObject) -> Message {
-        let given = params.remove("_meta").and_then(|meta| serde_json::from_str(meta.get()).ok());
-        let mut meta: RawObject = given.unwrap_or_default();
+    fn compose(&self, id: &str, method: &str, params: &RawObject) -> Message {
         // The caller's values for these describe its own connection.
+        let mut meta: RawObject = member(params, "_meta").unwrap_or_default();
         for (name, value) in [
             ("protocolVersion", raw(&STATELESS_VERSION)),
             ("clientCapabilities", raw(&self.board.owner.capabilities)),
@@ -298,15 +305,14 @@ impl Session {
                 meta.remove(&key);
             }
         }
-        if !meta.is_empty() {
-            params.insert("_meta".to_owned(), raw(&meta));
-        }
-        // Valid JSON has line breaks only between tokens.
-        let params = raw(&params).get().replace(['\n', '\r'], " ");
-        let method = raw(&method);
-        Message::of_line(format!(
-            r#"{{"jsonrpc":"2.0","id":{id},"method":{method},"params":{params}}}"#
-        ))
+
+        // The other parameters may be large, so they are borrowed.
+        let meta = (!meta.is_empty()).then(|| raw(&meta));
+        let mut params: BTreeMap<&str, &RawValue> =
+            params.iter().map(|(key, value)| (key.as_str(), &**value)).collect();
+        params.remove("_meta");
+        params.extend(meta.as_deref().map(|meta| ("_meta", meta)));
+        Message::request(id, method, raw(&params).get())
     }
 }
 

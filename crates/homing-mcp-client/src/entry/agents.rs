@@ -21,7 +21,7 @@ struct Arguments {
     task: Option<String>,
 }
 
-pub(super) async fn ask(client: &Client, params: &CallParams) -> Result<RawObject, ApiError> {
+pub(super) async fn ask(client: &Client, params: &CallParams<'_>) -> Result<RawObject, ApiError> {
     let Arguments { peer: asked, text, context, task } = params.arguments()?;
     let (peer, service) = names::parse(&asked)?;
     let peer = peer.to_string();

@@ -33,7 +33,7 @@ struct Find {
 pub(super) async fn find(
     client: &Client,
     id: String,
-    params: &CallParams,
+    params: &CallParams<'_>,
 ) -> Result<RawObject, ApiError> {
     let wanted: Find = params.arguments()?;
     let mut query = ToolQuery::default();

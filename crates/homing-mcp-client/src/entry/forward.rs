@@ -1,5 +1,6 @@
 //! Finds the server that a request is about, and forwards the request.
 
+use std::borrow::Cow;
 use std::collections::BTreeMap;
 
 use homing_api::tools::ToolServer;
@@ -44,9 +45,12 @@ pub(super) struct Reply {
 
 impl Exchange<'_> {
     pub(super) async fn run(&self) -> Response {
+        if self.request.method == CALL_TOOL {
+            return self.call().await;
+        }
+
         let mut params = self.params();
         let server = match self.request.method.as_str() {
-            CALL_TOOL => return self.call().await,
             "tasks/list" => return self.list_tasks().await,
             "prompts/get" => self.locate_prompt(&mut params).await?,
             "resources/read" | "resources/subscribe" | "resources/unsubscribe" => {
@@ -67,7 +71,7 @@ impl Exchange<'_> {
             }
             _ => return self.request.decline(),
         };
-        self.send(&server, &self.request.method, params).await.map_err(in_transit)?.response
+        self.send(&server, &self.request.method, &params).await.map_err(in_transit)?.response
     }
 
     /// Returns the parameters as a server may see them.
@@ -84,15 +88,19 @@ impl Exchange<'_> {
         &self,
         server: &str,
         method: &str,
-        mut params: RawObject,
+        params: &RawObject,
     ) -> Result<Reply, ApiError> {
         self.pass_level(server).await;
+        let mut params = Cow::Borrowed(params);
         for _ in 0..QUESTION_ROUNDS_MAX {
             let reply = self.send_once(server, method, &params).await?;
             let result = match &reply.response {
                 Ok(result) if needs_input(result) && !self.request.is_stateless() => result,
                 _ => return Ok(reply),
             };
+
+            // The next round brings the server's state back, with an answer to each question.
+            let params = params.to_mut();
             let questions: BTreeMap<String, RawObject> =
                 member(result, "inputRequests").unwrap_or_default();
             params.remove("requestState");
@@ -198,7 +206,7 @@ impl Exchange<'_> {
     pub(super) async fn subscribe(&self, uri: &str) -> bool {
         let mut params = object(&json!({ "uri": uri }));
         let Ok(server) = self.locate_resource(&mut params).await else { return false };
-        self.send(&server, "resources/subscribe", params).await.is_ok_and(|it| it.response.is_ok())
+        self.send(&server, "resources/subscribe", &params).await.is_ok_and(|it| it.response.is_ok())
     }
 
     pub(super) fn locate_task(&self, params: &mut RawObject) -> Result<String, Value> {
@@ -216,7 +224,7 @@ impl Exchange<'_> {
         for server in servers {
             let mut params = RawObject::new();
             for _ in 0..TASK_PAGES_MAX {
-                let reply = self.send(&server, "tasks/list", params.clone()).await;
+                let reply = self.send(&server, "tasks/list", &params).await;
                 let Ok(Reply { response: Ok(page), .. }) = reply else { break };
                 tasks.append(&mut member(&page, "tasks").unwrap_or_default());
                 let Some(cursor) = member::<String>(&page, "nextCursor") else { break };

@@ -36,7 +36,7 @@ struct Inbox {
     messages: Vec<InboxMessage>,
 }
 
-pub(super) async fn send(client: &Client, params: &CallParams) -> Result<RawObject, ApiError> {
+pub(super) async fn send(client: &Client, params: &CallParams<'_>) -> Result<RawObject, ApiError> {
     let Draft { to, text } = params.arguments()?;
     let request = SendRequest { peer: to, text: Some(text), ..SendRequest::default() };
     let sent = client.send_message(&request).await?;
@@ -57,7 +57,7 @@ pub(super) async fn send(client: &Client, params: &CallParams) -> Result<RawObje
     Ok(structured(&outcome, state == DeliveryState::Failed))
 }
 
-pub(super) async fn read(client: &Client, params: &CallParams) -> Result<RawObject, ApiError> {
+pub(super) async fn read(client: &Client, params: &CallParams<'_>) -> Result<RawObject, ApiError> {
     let Read { wait_seconds, acknowledge } = params.arguments()?;
     let wait = Duration::try_from_secs_f64(wait_seconds.unwrap_or_default()).ok();
     let wait = wait.filter(|wait| *wait <= INBOX_WAIT_MAX).ok_or_else(|| {

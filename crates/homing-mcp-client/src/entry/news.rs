@@ -4,13 +4,14 @@ use std::sync::Arc;
 
 use futures_util::stream::{self, BoxStream};
 use futures_util::{StreamExt, future};
+use homing_api::json_size::has_too_many_values;
 use homing_mcp::message::{Message, Part};
 use serde_json::{Map, Value, json};
 use tokio::sync::broadcast::error::RecvError;
 
 use super::forward::Exchange;
 use super::state::Entry;
-use super::values::{add_meta, member, notification, object, part, with_params};
+use super::values::{add_meta, notification, object, part, with_params};
 use crate::client::session::{RawObject, raw};
 use crate::progress::Reporter;
 use crate::server::{Request, Response};
@@ -82,8 +83,10 @@ impl Entry {
         request: &Request,
         reporter: &Reporter<Message>,
     ) -> Response {
-        let mut wanted: Map<String, Value> =
-            member(&request.params, "notifications").unwrap_or_default();
+        // The acknowledgement tells the client that nothing of an oversized filter is granted.
+        let filter = request.params.get("notifications").map_or("", |filter| filter.get());
+        let filter = if has_too_many_values(filter.as_bytes()) { "" } else { filter };
+        let mut wanted: Map<String, Value> = serde_json::from_str(filter).unwrap_or_default();
         wanted.retain(|key, value| *value != false && TOPICS.iter().any(|topic| topic.0 == key));
         let uris = wanted.get(UPDATES).and_then(Value::as_array).cloned().unwrap_or_default();
 

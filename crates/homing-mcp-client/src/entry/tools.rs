@@ -28,7 +28,7 @@ struct Call {
 
 impl Exchange<'_> {
     pub(super) async fn call(&self) -> Response {
-        let params: CallParams = self.request.parse()?;
+        let params = self.request.call_params()?;
         let api = &self.entry.daemon.api;
         let outcome = match params.name.as_str() {
             "find_tools" => self.find(&params).await,
@@ -42,7 +42,7 @@ impl Exchange<'_> {
         Ok(outcome.unwrap_or_else(|error| structured(&error, true)))
     }
 
-    async fn find(&self, params: &CallParams) -> Result<RawObject, ApiError> {
+    async fn find(&self, params: &CallParams<'_>) -> Result<RawObject, ApiError> {
         let daemon = &self.entry.daemon;
         let found = find::find(&daemon.api, daemon.client().await?, params).await;
         self.entry.outdate();
@@ -71,7 +71,7 @@ impl Exchange<'_> {
         Ok(result)
     }
 
-    async fn call_found(&self, given: &CallParams) -> Result<RawObject, ApiError> {
+    async fn call_found(&self, given: &CallParams<'_>) -> Result<RawObject, ApiError> {
         let Call { server, tool, arguments } = given.arguments()?;
         let (peer, service) = names::parse(&server)?;
         let origin = names::of(&peer, &service.unwrap_or_else(names::default_service));
@@ -102,7 +102,7 @@ impl Exchange<'_> {
     ) -> Result<Reply, ApiError> {
         params.insert("name".to_owned(), raw(&route.name));
         params.entry("arguments".to_owned()).or_insert_with(|| raw(&Map::new()));
-        let mut reply = self.send(&route.server, CALL_TOOL, params.clone()).await?;
+        let mut reply = self.send(&route.server, CALL_TOOL, &params).await?;
         let has_failed =
             reply.response.as_ref().ok().is_none_or(|it| member(it, "isError") == Some(true));
         // Such a tool refuses a plain call without running.
@@ -127,11 +127,11 @@ impl Exchange<'_> {
 
     async fn call_as_task(&self, route: &Route, mut params: RawObject) -> Result<Reply, ApiError> {
         params.insert("task".to_owned(), raw(&Map::new()));
-        let begun = self.send(&route.server, CALL_TOOL, params).await?;
+        let begun = self.send(&route.server, CALL_TOOL, &params).await?;
         let task = begun.response.as_ref().ok().and_then(|it| member::<Value>(it, "task"));
         let mut params = object(&json!({ "taskId": task.unwrap_or_default()["taskId"] }));
         match self.locate_task(&mut params) {
-            Ok(server) => self.send(&server, "tasks/result", params).await,
+            Ok(server) => self.send(&server, "tasks/result", &params).await,
             Err(_) => Ok(begun),
         }
     }

@@ -47,7 +47,7 @@ impl Agent {
         !self.read_only || tool["annotations"]["readOnlyHint"] == true
     }
 
-    async fn call(&self, params: &CallParams) -> Response {
+    async fn call(&self, params: &CallParams<'_>) -> Response {
         let tool = self.definitions.iter().find(|tool| tool["name"] == params.name);
         let tool = tool.ok_or_else(|| rpc_error(INVALID_PARAMS, "tool not found"))?;
         let outcome = if self.offers(tool) {
@@ -70,7 +70,7 @@ impl Server for Agent {
 
     async fn answer(self: Arc<Self>, request: &Request, _: &Reporter<Message>) -> Response {
         match request.method.as_str() {
-            CALL_TOOL => self.call(&request.parse()?).await,
+            CALL_TOOL => self.call(&request.call_params()?).await,
             LIST_TOOLS => {
                 let tools: Vec<_> = self.definitions.iter().filter(|it| self.offers(it)).collect();
                 Ok(object(&json!({ "tools": tools })))

@@ -108,7 +108,7 @@ impl Tools {
         serde_json::from_str(include_str!("tools.json")).expect("tools.json is valid")
     }
 
-    pub(super) async fn call(&self, params: &CallParams) -> Result<Value, ApiError> {
+    pub(super) async fn call(&self, params: &CallParams<'_>) -> Result<Value, ApiError> {
         let client = &self.client;
         let timeout = self.timeout.unwrap_or(TIMEOUT);
         let peer = || params.arguments().map(|of: Peer| of.peer);
