@@ -41,6 +41,7 @@ pub mod forwards;
 pub mod gossip;
 pub mod handover;
 pub mod hint;
+pub mod json_size;
 pub mod keys;
 pub mod lab;
 pub mod messages;

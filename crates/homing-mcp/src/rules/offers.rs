@@ -4,6 +4,7 @@
 
 use std::collections::BTreeMap;
 
+use homing_api::json_size::has_too_many_values;
 use serde::{Deserialize, Serialize};
 use serde_json::value::{RawValue, to_raw_value};
 use serde_json::{Value, json};
@@ -37,6 +38,7 @@ pub fn empty_list(request: &Message<'_>, key: &str) -> Option<String> {
 /// It is rebuilt, so that no other spelling of a filter reaches the server.
 pub fn narrowed_subscription(request: &Message<'_>, view: &dyn View) -> String {
     let asked = request.params.get("notifications").map_or("", RawValue::get);
+    let asked = if has_too_many_values(asked.as_bytes()) { "" } else { asked };
     let asked: Value = serde_json::from_str(asked).unwrap_or_default();
     let mut filter = json!({});
     if request.seen.follows_tools {

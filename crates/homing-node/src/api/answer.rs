@@ -1,11 +1,15 @@
 //! Parses JSON request bodies and turns results into HTTP responses.
 
 use axum::Json;
+use axum::body::Bytes;
 use axum::extract::rejection::QueryRejection;
 use axum::http::{HeaderValue, StatusCode};
 use axum::response::{IntoResponse, Response};
+use homing_api::json_size::{VALUES_MAX, count_values, has_too_many_values};
 use homing_api::{API_MAJOR, ApiError, Code, HEADER_API, HEADER_VERSION};
+use serde::Deserialize;
 use serde::de::DeserializeOwned;
+use serde_json::value::RawValue;
 
 use super::state::{Body, Parameters};
 
@@ -42,10 +46,41 @@ pub(super) fn json<T>(result: Result<T, ApiError>) -> Answer<T> {
 
 /// Reads a JSON body.
 pub(super) fn body<T: DeserializeOwned>(bytes: Body) -> Result<T, ApiError> {
-    let bytes = bytes.map_err(|e| {
-        ApiError::new(Code::Usage, "cannot read the request body").why(e.body_text())
-    })?;
-    serde_json::from_slice(&bytes).map_err(|e| {
+    let bytes = received(bytes)?;
+    if has_too_many_values(&bytes) {
+        return Err(too_many_values());
+    }
+    parse(&bytes)
+}
+
+/// Reads a request for an MCP server. What passes as it is written may have any number of values.
+pub(super) fn tool_body<T: DeserializeOwned>(bytes: Body) -> Result<T, ApiError> {
+    #[derive(Deserialize)]
+    struct Passed<'a> {
+        #[serde(borrow, alias = "params")]
+        arguments: Option<&'a RawValue>,
+    }
+
+    let bytes = received(bytes)?;
+    if has_too_many_values(&bytes) {
+        let passed = parse::<Passed<'_>>(&bytes)?.arguments.map_or("", RawValue::get);
+        if count_values(&bytes) > VALUES_MAX + count_values(passed.as_bytes()) {
+            return Err(too_many_values());
+        }
+    }
+    parse(&bytes)
+}
+
+fn received(bytes: Body) -> Result<Bytes, ApiError> {
+    bytes.map_err(|e| ApiError::new(Code::Usage, "cannot read the request body").why(e.body_text()))
+}
+
+fn too_many_values() -> ApiError {
+    ApiError::new(Code::Usage, format!("the request body has more than {VALUES_MAX} JSON values"))
+}
+
+fn parse<'a, T: Deserialize<'a>>(bytes: &'a [u8]) -> Result<T, ApiError> {
+    serde_json::from_slice(bytes).map_err(|e| {
         ApiError::new(Code::Usage, "the request body is invalid for this operation")
             .why(e.to_string())
             .hint("list the operations and their types: homing schema")

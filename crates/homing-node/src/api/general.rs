@@ -17,9 +17,12 @@ pub(super) async fn openapi() -> Response {
 }
 
 pub(super) async fn ping(State(s): AppState, headers: HeaderMap, bytes: Body) -> Answer<Pong> {
-    let fields = bytes.as_ref().ok().and_then(|bytes| serde_json::from_slice(bytes).ok());
-    let has_timeout = fields.is_some_and(|it: serde_json::Value| it.get("timeout_ms").is_some());
-    json(s.node.ping_within(body(bytes)?, !has_timeout || awaits_evidence(&headers)).await)
+    // Only a request that has passed the limits is parsed a second time.
+    let text = bytes.as_ref().ok().cloned().unwrap_or_default();
+    let request = body(bytes)?;
+    let fields = serde_json::from_slice::<serde_json::Value>(&text);
+    let has_timeout = fields.is_ok_and(|it| it.get("timeout_ms").is_some());
+    json(s.node.ping_within(request, !has_timeout || awaits_evidence(&headers)).await)
 }
 
 #[derive(Debug, Deserialize)]

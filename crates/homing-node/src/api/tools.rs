@@ -9,13 +9,13 @@ use homing_api::tools::ToolCall;
 use homing_control::problem::stopping;
 use homing_mcp_client::progress;
 
-use super::answer::{ErrorResponse, body};
+use super::answer::{ErrorResponse, body, tool_body};
 use super::sse::{event, respond};
 use super::state::{AppState, Body};
 
 /// Sends `progress`, and then `done` or `error`. The call is cancelled if the caller disconnects.
 pub(super) async fn call_tool(State(s): AppState, bytes: Body) -> Result<Response, ErrorResponse> {
-    let call: ToolCall = body(bytes)?;
+    let call: ToolCall = tool_body(bytes)?;
     Ok(respond(progress::stream(|reporter| {
         let calling = async move {
             match s.node.call_tool(&call, |it| reporter.report(event("progress", &it))).await {
@@ -42,7 +42,7 @@ pub(super) async fn send_tool_request(
     State(s): AppState,
     bytes: Body,
 ) -> Result<Response, ErrorResponse> {
-    let request: ToolRequest = body(bytes)?;
+    let request: ToolRequest = tool_body(bytes)?;
     Ok(respond(progress::stream(|reporter| {
         let sending = async move {
             let clients = &s.node.shared.tool_clients;
