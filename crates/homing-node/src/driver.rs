@@ -55,6 +55,8 @@ struct PendingReply {
     wait: Option<Wait>,
     /// What the answer is published under.
     question: Option<Question>,
+    /// Whether the command may remove the cause of a health item.
+    needs_review: bool,
 }
 
 impl PendingReply {
@@ -63,7 +65,11 @@ impl PendingReply {
         agent: &Agent,
         sender: oneshot::Sender<Result<Answer, Failure>>,
     ) -> Self {
-        Self { sender, wait: reply_wait(command, agent), question: Question::of(command) }
+        let wait = reply_wait(command, agent);
+        // A review goes through all pinned names, which is too much for every message.
+        let is_mail = matches!(command, Command::Send { .. } | Command::Messages(_));
+        let needs_review = wait.is_some() && !is_mail;
+        Self { sender, wait, question: Question::of(command), needs_review }
     }
 }
 
@@ -431,7 +437,7 @@ impl Driver {
             if let (Some(question), Ok(answer)) = (reply.question, &answer) {
                 self.decisions.publish(&self.agent, question, answer);
             }
-            if reply.wait.is_some() {
+            if reply.needs_review {
                 self.watches.review_soon();
             }
             let _ = reply.sender.send(answer);

@@ -278,8 +278,9 @@ pub enum MessageWrite {
     Seen(StoredReceipt),
     /// Removes an acknowledgement.
     ForgetSeen(NodeId, MessageId),
-    /// Adds a durable subscription, either this agent's or a peer's.
-    Subscriber(NodeId, Topic),
+    /// Adds or replaces a durable subscription, either this agent's or a peer's. A peer's names the
+    /// inbox that it was made for.
+    Subscriber(NodeId, Topic, Option<InboxId>),
     /// Removes a durable subscription.
     ForgetSubscriber(NodeId, Topic),
 }
@@ -295,8 +296,8 @@ pub struct StoredMessages {
     pub incoming: Vec<Incoming>,
     /// The acknowledged messages.
     pub seen: Vec<StoredReceipt>,
-    /// Durable subscriptions of this agent and its peers.
-    pub subscribers: Vec<(NodeId, Topic)>,
+    /// Durable subscriptions of this agent and its peers, as in [`MessageWrite::Subscriber`].
+    pub subscribers: Vec<(NodeId, Topic, Option<InboxId>)>,
 }
 
 /// What has become of an event.
@@ -331,9 +332,12 @@ impl StoredMessages {
             MessageWrite::ForgetSeen(from, id) => {
                 self.seen.retain(|s| (s.id, s.from) != (id, from))
             }
-            MessageWrite::Subscriber(peer, topic) => self.subscribers.push((peer, topic)),
+            MessageWrite::Subscriber(peer, topic, inbox) => {
+                self.apply(MessageWrite::ForgetSubscriber(peer, topic.clone()));
+                self.subscribers.push((peer, topic, inbox));
+            }
             MessageWrite::ForgetSubscriber(peer, topic) => {
-                self.subscribers.retain(|s| *s != (peer, topic.clone()));
+                self.subscribers.retain(|s| s.0 != peer || s.1 != topic);
             }
         }
     }
@@ -471,6 +475,8 @@ pub enum OutgoingState {
     Fetching,
     /// The receiver accepted the offer but has no disk space for the file.
     NoSpace,
+    /// It is an event for a subscriber that has lost its store, and has not subscribed again.
+    NotSubscribed,
 }
 
 /// What the sender knows to be in the way of a message.

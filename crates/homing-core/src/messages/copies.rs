@@ -37,6 +37,8 @@ pub(super) struct Copies {
 struct Holder {
     copies: BTreeMap<u64, Outgoing>,
     bytes: usize,
+    /// The inbox to which all copies went, if there is only one.
+    sole_inbox: Option<InboxId>,
     /// The instance that is known to have the messages.
     confirmed: Option<InstanceId>,
     /// An instance that has not answered yet, and until when new messages wait for it.
@@ -57,6 +59,9 @@ impl Copies {
         let (holder, bytes) = (self.holders.entry(copy.to).or_default(), cost(&copy.parcel));
         if holder.copies.is_empty() {
             self.turnover.insert(copy.to);
+            holder.sole_inbox = inbox_of(&copy);
+        } else if holder.sole_inbox != inbox_of(&copy) {
+            holder.sole_inbox = None;
         }
         holder.bytes += bytes;
         self.bytes += bytes;
@@ -183,6 +188,12 @@ impl Messages {
 
     /// Puts the messages that went to any other inbox of the peer back into the outbox.
     pub(super) fn on_inbox(&mut self, now: Now, peer: NodeId, inbox: InboxId) {
+        // Every batch of receipts comes here, and must not cost a pass over the copies.
+        let Some(holder) = self.copies.holders.get_mut(&peer) else { return };
+        if holder.sole_inbox.replace(inbox) == Some(inbox) {
+            return;
+        }
+
         let lost = self.copies.of(peer).filter(|copy| inbox_of(copy) != Some(inbox));
         for number in lost.map(|copy| copy.number).collect::<Vec<_>>() {
             let Some(mut message) = self.copies.remove(number) else { continue };

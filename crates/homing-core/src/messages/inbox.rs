@@ -3,16 +3,16 @@
 //! A full inbox refuses messages, so they stay with the sender. The cache is bounded per sender and
 //! evicts its oldest entries first.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use homing_types::{MessageId, NodeId, Now};
 
 use super::limits::{
-    FILES_PEER_MAX, INBOX_BYTES_MAX, INBOX_MAX, INBOX_PEER_BYTES_MAX, INBOX_PEER_MAX, SEEN_MAX,
-    SEEN_PEER_MAX,
+    FILES_PEER_MAX, INBOX_BYTES_MAX, INBOX_MAX, INBOX_PEER_BYTES_MAX, INBOX_PEER_MAX,
+    SEEN_EVICTED_AT_ONCE, SEEN_MAX, SEEN_PEER_MAX,
 };
 use super::wire::cost;
-use crate::io::{Envelope, Incoming, MessageKind, StoredReceipt, Verdict};
+use crate::io::{Envelope, Incoming, MessageKind, MessageWrite, StoredReceipt, Verdict};
 
 /// One sender's share of the inbox.
 #[derive(Clone, Copy, Debug, Default)]
@@ -119,6 +119,8 @@ pub(super) struct ReceiptCache {
     by_id: BTreeMap<(NodeId, MessageId), StoredReceipt>,
     by_number: BTreeMap<u64, (NodeId, MessageId)>,
     by_sender: BTreeMap<NodeId, BTreeMap<u64, MessageId>>,
+    /// The numbers of the entries that are not in the store.
+    unsaved: BTreeSet<u64>,
     next_number: u64,
 }
 
@@ -134,33 +136,45 @@ impl ReceiptCache {
         self.by_id.get(&(from, id)).map(|seen| seen.verdict)
     }
 
-    /// Records a verdict, and returns the new entry and any evicted one.
+    /// Records a verdict, and returns the changes to persist. Only a `durable` one is stored.
     pub(super) fn put(
         &mut self,
         from: NodeId,
         id: MessageId,
         verdict: Verdict,
-    ) -> (StoredReceipt, Option<(NodeId, MessageId)>) {
-        if let Some(seen) = self.by_id.get_mut(&(from, id)) {
-            seen.verdict = verdict;
-            return (*seen, None);
-        }
-        let seen = StoredReceipt { number: self.next_number, from, id, verdict };
-        self.next_number += 1;
+        durable: bool,
+    ) -> Vec<MessageWrite> {
+        let number = self.by_id.get(&(from, id)).map_or(self.next_number, |seen| seen.number);
+        self.next_number = self.next_number.max(number + 1);
+        let seen = StoredReceipt { number, from, id, verdict };
         self.insert(seen);
-        let own = &self.by_sender[&from];
-        let oldest = match () {
-            () if own.len() > SEEN_PEER_MAX => own.first_key_value().map(|(n, id)| (*n, from, *id)),
-            () if self.by_id.len() > SEEN_MAX => {
-                self.by_number.first_key_value().map(|(n, (from, id))| (*n, *from, *id))
-            }
-            () => None,
-        };
-        let forgotten = oldest.map(|(number, from, id)| {
+
+        let mut writes = Vec::new();
+        if durable {
+            self.unsaved.remove(&number);
+            writes.push(MessageWrite::Seen(seen));
+        } else {
+            self.unsaved.insert(number);
+        }
+
+        for (number, from, id) in self.excess(from) {
             self.remove(number, from, id);
-            (from, id)
-        });
-        (seen, forgotten)
+            if !self.unsaved.remove(&number) {
+                writes.push(MessageWrite::ForgetSeen(from, id));
+            }
+        }
+        writes
+    }
+
+    /// Lists the entries to evict after one was added for this sender.
+    fn excess(&self, from: NodeId) -> Vec<(u64, NodeId, MessageId)> {
+        let own = &self.by_sender[&from];
+        if own.len() >= SEEN_PEER_MAX + SEEN_EVICTED_AT_ONCE {
+            let oldest = own.iter().take(own.len() - SEEN_PEER_MAX);
+            return oldest.map(|(number, id)| (*number, from, *id)).collect();
+        }
+        let oldest = self.by_number.iter().take(self.by_id.len().saturating_sub(SEEN_MAX));
+        oldest.map(|(number, (from, id))| (*number, *from, *id)).collect()
     }
 
     fn insert(&mut self, seen: StoredReceipt) {

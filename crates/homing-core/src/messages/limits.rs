@@ -37,6 +37,9 @@ pub const FILES_PEER_MAX: usize = 16;
 /// The number of receipts cached per sender. This covers the batch and files in flight, with a
 /// margin for senders restored from a backup.
 pub const SEEN_PEER_MAX: usize = 1_024;
+/// How many of a sender's receipts are evicted at once. Their index is in random order, so evicting
+/// one for each message would add two pages to every commit.
+pub const SEEN_EVICTED_AT_ONCE: usize = 64;
 /// The number of receipts cached in total.
 pub const SEEN_MAX: usize = 32_768;
 /// The maximum number of copies per recipient, which covers all that its inbox can hold.

@@ -26,7 +26,7 @@ mod tests;
 use std::collections::{BTreeSet, VecDeque};
 
 use homing_types::fleet::MemberName;
-use homing_types::{InstanceId, MessageId, Mono, NodeId, Now};
+use homing_types::{InstanceId, MessageId, Mono, NodeId, Now, Topic};
 use rand_chacha::ChaCha8Rng;
 use rand_core::{Rng, SeedableRng};
 
@@ -351,18 +351,13 @@ impl Messages {
             Mail::Check(inbox, ids) if rights.trusted => self.on_check(from, inbox, ids),
             Mail::Taken(inbox, ids) if rights.trusted => self.on_report(now, from, inbox, &ids),
             Mail::Check(..) | Mail::Taken(..) => {}
-            Mail::Topics(list) => {
-                self.outbox.retry_now(from);
-                let list = if rights.trusted && rights.topic { list } else { Vec::new() };
-                for write in self.topics.on_list(from, list) {
-                    self.persist(write);
-                }
-            }
+            Mail::Topics(list, inbox) => self.on_topics(from, &list, inbox, rights),
         }
     }
 
     fn on_receipts(&mut self, now: Now, from: NodeId, receipts: &[Receipt]) {
-        let settled = self.outbox.on_receipts(now, from, receipts);
+        let is_kept = |topic: &Topic| self.topics.is_kept_by(from, topic);
+        let settled = self.outbox.on_receipts(now, from, receipts, is_kept);
         self.persist_placements();
         if let Some(inbox) = receipts.iter().find_map(|receipt| receipt.inbox) {
             self.on_inbox(now, from, inbox);

@@ -3,7 +3,7 @@
 //! Each batch starts with the oldest message and the receiver stops at its first refusal, which
 //! preserves order without sequence numbers. Accepted file offers do not block the queue. Retries
 //! back off from 2 s to 60 s and restart on a new link. What is [`Withheld`] keeps its place, and
-//! batches pass over it.
+//! batches pass over it. So do the events of a kept topic that its subscriber has forgotten.
 //!
 //! A message for a tag or a member's name can move to another member while each of its transmissions,
 //! if any, has been refused for draining. It is saved as fixed before every transmission, so it never
@@ -98,6 +98,8 @@ struct PeerQueue {
     /// Whether the last refusal was for draining.
     draining: bool,
     withheld: Withheld,
+    /// The kept topics of which the peer has discarded an event on this link.
+    paused: BTreeSet<Topic>,
 }
 
 #[derive(Clone, Debug, Default)]
@@ -231,6 +233,7 @@ impl Outbox {
         pending.refused = None;
         pending.draining = false;
         pending.offered.clear();
+        pending.paused.clear();
         pending.in_flight.clear();
     }
 
@@ -272,6 +275,13 @@ impl Outbox {
             pending.attempts = 0;
         }
         pending.withheld = withheld;
+    }
+
+    /// Sends the events of these paused topics again.
+    pub(super) fn resume_topics(&mut self, peer: NodeId, resumes: impl Fn(&Topic) -> bool) {
+        if let Some(pending) = self.peers.get_mut(&peer) {
+            pending.paused.retain(|topic| !resumes(topic));
+        }
     }
 
     /// Iterates over the queues that hold something.
@@ -321,30 +331,37 @@ impl Outbox {
         batch.into_iter().map(|(_, parcel)| parcel).collect()
     }
 
-    /// Applies receipts and removes the messages that have a final verdict.
+    /// Applies receipts and removes the messages that have a final verdict. A discarded event stays
+    /// if the peer's subscription to its topic `is_kept`.
     pub(super) fn on_receipts(
         &mut self,
         now: Now,
         peer: NodeId,
         receipts: &[Receipt],
+        is_kept: impl Fn(&Topic) -> bool,
     ) -> Vec<(RemovedMessage, Receipt)> {
         let Some(pending) = self.peers.get_mut(&peer) else { return Vec::new() };
-        let by_id: BTreeMap<MessageId, (u64, bool)> = pending
-            .queue
-            .values()
-            .map(|held| &held.message)
-            .map(|message| {
-                (message.parcel.id, (message.number, message.parcel.kind == MessageKind::File))
-            })
-            .collect();
 
         let mut settled = Vec::new();
         let mut answers = false;
         let mut refused = None;
         let mut draining = false;
         for receipt in receipts {
-            let Some((number, is_file)) = by_id.get(&receipt.id).copied() else { continue };
+            // A batch starts with the oldest messages, so the search ends early.
+            let mut messages = pending.queue.values().map(|held| &held.message);
+            let Some(message) = messages.find(|it| it.parcel.id == receipt.id) else { continue };
+            let number = message.number;
+            let is_file = message.parcel.kind == MessageKind::File;
             answers |= pending.in_flight.contains(&number);
+
+            if receipt.discarded == Some(true)
+                && let Some(topic) = &message.parcel.topic
+                && is_kept(topic)
+            {
+                pending.paused.insert(topic.clone());
+                continue;
+            }
+
             match receipt.verdict {
                 Verdict::Full if receipt.draining == Some(true) => {
                     // This transmission is known not to have been kept, so it does not tie the
@@ -460,6 +477,7 @@ impl Outbox {
             Some(pending) if pending.offered.contains_key(&message.number) => {
                 OutgoingState::Fetching
             }
+            Some(pending) if pending.is_paused(&message.parcel) => OutgoingState::NotSubscribed,
             Some(pending) if pending.draining => OutgoingState::Draining,
             Some(pending) => pending.refused.map_or(OutgoingState::Sending, OutgoingState::Refused),
         }
@@ -478,8 +496,15 @@ impl PeerQueue {
     /// Iterates over the messages that a batch may hold, oldest first.
     fn sendable(&self) -> impl Iterator<Item = (&u64, &Entry)> {
         self.queue.iter().filter(move |(number, held)| {
-            !self.offered.contains_key(number) && !self.withheld.covers(&held.message.parcel)
+            let parcel = &held.message.parcel;
+            !self.offered.contains_key(number)
+                && !self.withheld.covers(parcel)
+                && !self.is_paused(parcel)
         })
+    }
+
+    fn is_paused(&self, parcel: &Envelope) -> bool {
+        parcel.topic.as_ref().is_some_and(|topic| self.paused.contains(topic))
     }
 
     /// Returns when the next batch is due, if the peer is connected.

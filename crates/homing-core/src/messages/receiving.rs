@@ -104,6 +104,12 @@ impl Messages {
         let mut events = Vec::new();
         for parcel in parcels {
             let id = parcel.id;
+            if rights.trusted && self.is_unwanted(from, &parcel) {
+                receipts
+                    .push(Receipt { discarded: Some(true), ..Receipt::new(id, Verdict::Accepted) });
+                continue;
+            }
+
             let verdict = self.receive(now, from, parcel, rights, &mut events);
             if self.draining && verdict == Verdict::Full {
                 receipts.push(Receipt { draining: Some(true), ..Receipt::new(id, verdict) });
@@ -115,8 +121,24 @@ impl Messages {
                 break;
             }
         }
+
+        // The publisher has an outdated subscription list.
+        if receipts.iter().any(|receipt| receipt.discarded.is_some()) {
+            self.send_topics(from);
+        }
         self.transmit(from, Mail::Receipts(receipts));
-        events.into_iter().for_each(|event| self.notify(event));
+        for event in events {
+            self.notify(event);
+        }
+    }
+
+    /// Returns whether this is a new event of a topic without a subscription. Its ID is not
+    /// remembered, because the publisher may repeat it once there is one.
+    fn is_unwanted(&self, from: NodeId, parcel: &Envelope) -> bool {
+        let Some(topic) = &parcel.topic else { return false };
+        !self.topics.keeps(topic)
+            && !self.topics.listens(topic)
+            && self.receipts.verdict(from, parcel.id).is_none()
     }
 
     fn receive(
@@ -144,17 +166,11 @@ impl Messages {
         }
 
         // An event of a topic that is not kept is not stored, and so needs no room in the inbox.
-        if let Some(topic) = parcel.topic.as_ref().filter(|topic| !self.topics.keeps(topic)) {
-            let heard = self.topics.listens(topic);
+        if parcel.topic.as_ref().is_some_and(|topic| !self.topics.keeps(topic)) {
             self.remember(from, id, Verdict::Accepted, false);
-            if heard {
-                self.stats.received += 1;
-                let message = self.inbox.stamp(now, from, parcel);
-                events.push(MessageEvent::Arrived(Box::new(message)));
-            } else {
-                // The publisher has an outdated subscription list.
-                self.send_topics(from);
-            }
+            self.stats.received += 1;
+            let message = self.inbox.stamp(now, from, parcel);
+            events.push(MessageEvent::Arrived(Box::new(message)));
             return Verdict::Accepted;
         }
 
@@ -189,12 +205,8 @@ impl Messages {
     }
 
     fn remember(&mut self, from: NodeId, id: MessageId, verdict: Verdict, durable: bool) {
-        let (seen, forgotten) = self.receipts.put(from, id, verdict);
-        if durable {
-            self.persist(MessageWrite::Seen(seen));
-        }
-        if let Some((from, id)) = forgotten {
-            self.persist(MessageWrite::ForgetSeen(from, id));
+        for write in self.receipts.put(from, id, verdict, durable) {
+            self.persist(write);
         }
     }
 }

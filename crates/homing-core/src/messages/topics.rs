@@ -2,6 +2,9 @@
 //!
 //! A subscription with `keep` is saved on both sides until the subscriber ends it. Others end when
 //! the subscriber stops listening or restarts.
+//!
+//! A subscriber that returns without its store has forgotten what it kept, so its lists cannot end
+//! those subscriptions. The publisher tells it apart by the ID of its inbox, and goes on queueing.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -10,8 +13,23 @@ use homing_types::{InstanceId, NodeId, Topic};
 use super::limits::TOPICS_MAX;
 use super::outbox::LimitReached;
 use super::wire::Mail;
-use super::{Messages, MessagesOutput};
-use crate::io::{MessageWrite, Subscription};
+use super::{Messages, MessagesOutput, Rights};
+use crate::io::{InboxId, MessageWrite, Subscription};
+
+/// How long a peer's subscription lasts.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+enum Term {
+    /// While the peer listens.
+    Live,
+    /// Until a list for this inbox omits it. Version 0.5.0 has named no inbox.
+    Kept(Option<InboxId>),
+}
+
+impl Term {
+    fn is_kept(self) -> bool {
+        self != Self::Live
+    }
+}
 
 #[derive(Debug)]
 pub(super) struct Topics {
@@ -20,14 +38,14 @@ pub(super) struct Topics {
     live: BTreeSet<Topic>,
     /// Topics with a persistent subscription.
     kept: BTreeSet<Topic>,
-    /// Each peer's subscriptions and whether they are persistent.
-    subscribers: BTreeMap<NodeId, BTreeMap<Topic, bool>>,
+    /// Each peer's subscriptions.
+    subscribers: BTreeMap<NodeId, BTreeMap<Topic, Term>>,
     /// The last known instance of each connected peer and subscriber.
     instances: BTreeMap<NodeId, InstanceId>,
 }
 
 impl Topics {
-    pub(super) fn new(me: NodeId, stored: Vec<(NodeId, Topic)>) -> Self {
+    pub(super) fn new(me: NodeId, stored: Vec<(NodeId, Topic, Option<InboxId>)>) -> Self {
         let mut topics = Self {
             me,
             live: BTreeSet::new(),
@@ -35,10 +53,11 @@ impl Topics {
             subscribers: BTreeMap::new(),
             instances: BTreeMap::new(),
         };
-        for (who, topic) in stored {
-            match who == me {
-                true => drop(topics.kept.insert(topic)),
-                false => drop(topics.subscribers.entry(who).or_default().insert(topic, true)),
+        for (who, topic, inbox) in stored {
+            if who == me {
+                topics.kept.insert(topic);
+            } else {
+                topics.subscribers.entry(who).or_default().insert(topic, Term::Kept(inbox));
             }
         }
         topics
@@ -55,7 +74,13 @@ impl Topics {
     /// Returns a topic's subscribers and whether each is persistent.
     pub(super) fn subscribers(&self, topic: &Topic) -> Vec<(NodeId, bool)> {
         let wanting = self.subscribers.iter();
-        wanting.filter_map(|(peer, list)| Some((*peer, *list.get(topic)?))).collect()
+        wanting.filter_map(|(peer, list)| Some((*peer, list.get(topic)?.is_kept()))).collect()
+    }
+
+    /// Returns whether a peer has a persistent subscription to a topic.
+    pub(super) fn is_kept_by(&self, peer: NodeId, topic: &Topic) -> bool {
+        let term = self.subscribers.get(&peer).and_then(|list| list.get(topic));
+        term.is_some_and(|term| term.is_kept())
     }
 
     /// Drops a peer's non-persistent subscriptions if it has restarted.
@@ -64,7 +89,7 @@ impl Topics {
             return;
         }
         if let Some(list) = self.subscribers.get_mut(&peer) {
-            list.retain(|_, keep| *keep);
+            list.retain(|_, term| term.is_kept());
         }
     }
 
@@ -74,22 +99,52 @@ impl Topics {
         }
     }
 
+    /// Returns the subscriptions that a peer has after it has sent this list.
+    fn after_list(
+        &self,
+        peer: NodeId,
+        list: &[Subscription],
+        inbox: Option<InboxId>,
+    ) -> BTreeMap<Topic, Term> {
+        let mut terms = BTreeMap::new();
+        for Subscription { topic, keep } in list {
+            terms.insert(topic.clone(), if *keep { Term::Kept(inbox) } else { Term::Live });
+        }
+
+        // What another inbox has kept stays, unless this one has taken it over. A peer could name
+        // ever new inboxes, so a list and these together have twice the limit of a list.
+        for (topic, old) in self.subscribers.get(&peer).into_iter().flatten() {
+            let is_forgotten = old.is_kept() && *old != Term::Kept(inbox);
+            let is_renewed = terms.get(topic).is_some_and(|new| new.is_kept());
+            if is_forgotten && !is_renewed && terms.len() < 2 * TOPICS_MAX {
+                terms.insert(topic.clone(), *old);
+            }
+        }
+        terms
+    }
+
     /// Replaces a peer's subscriptions and returns the changes to persist.
-    pub(super) fn on_list(&mut self, peer: NodeId, list: Vec<Subscription>) -> Vec<MessageWrite> {
-        let new: BTreeMap<Topic, bool> =
-            list.into_iter().map(|Subscription { topic, keep }| (topic, keep)).collect();
-        let old = match new.is_empty() {
-            true => self.subscribers.remove(&peer),
-            false => self.subscribers.insert(peer, new.clone()),
-        };
-        let old = old.unwrap_or_default();
-        let kept = |list: &BTreeMap<Topic, bool>| -> BTreeSet<Topic> {
-            list.iter().filter(|(_, keep)| **keep).map(|(topic, _)| topic.clone()).collect()
-        };
-        let (old, new) = (kept(&old), kept(&new));
-        let begun = new.difference(&old).cloned().map(|t| MessageWrite::Subscriber(peer, t));
-        let ended = old.difference(&new).cloned().map(|t| MessageWrite::ForgetSubscriber(peer, t));
-        begun.chain(ended).collect()
+    fn replace(&mut self, peer: NodeId, new: BTreeMap<Topic, Term>) -> Vec<MessageWrite> {
+        let old = self.subscribers.remove(&peer).unwrap_or_default();
+
+        let mut writes = Vec::new();
+        for (topic, term) in &new {
+            if let Term::Kept(inbox) = term
+                && old.get(topic) != Some(term)
+            {
+                writes.push(MessageWrite::Subscriber(peer, topic.clone(), *inbox));
+            }
+        }
+        for (topic, term) in old {
+            if term.is_kept() && !new.get(&topic).is_some_and(|new| new.is_kept()) {
+                writes.push(MessageWrite::ForgetSubscriber(peer, topic));
+            }
+        }
+
+        if !new.is_empty() {
+            self.subscribers.insert(peer, new);
+        }
+        writes
     }
 
     fn list(&self) -> Vec<Subscription> {
@@ -132,7 +187,7 @@ impl Messages {
         if changed {
             let me = self.topics.me;
             self.persist(match keep {
-                true => MessageWrite::Subscriber(me, topic),
+                true => MessageWrite::Subscriber(me, topic, None),
                 false => MessageWrite::ForgetSubscriber(me, topic),
             });
         }
@@ -140,10 +195,33 @@ impl Messages {
         Ok(changed)
     }
 
+    /// Applies a peer's list of subscriptions. A peer that may not subscribe loses them all.
+    pub(super) fn on_topics(
+        &mut self,
+        peer: NodeId,
+        list: &[Subscription],
+        inbox: Option<InboxId>,
+        rights: Rights,
+    ) {
+        let terms = if rights.trusted && rights.topic {
+            self.topics.after_list(peer, list, inbox)
+        } else {
+            BTreeMap::new()
+        };
+        for write in self.topics.replace(peer, terms) {
+            self.persist(write);
+        }
+
+        self.outbox.retry_now(peer);
+        self.outbox.resume_topics(peer, |topic| {
+            list.iter().any(|it| it.topic == *topic) || !self.topics.is_kept_by(peer, topic)
+        });
+    }
+
     /// Drops the non-persistent subscriptions of a peer that has gone. Its next link would bring them.
     pub(crate) fn forget_listener(&mut self, peer: NodeId) {
         let Some(list) = self.topics.subscribers.get_mut(&peer) else { return };
-        list.retain(|_, keep| *keep);
+        list.retain(|_, term| term.is_kept());
         if list.is_empty() {
             self.topics.subscribers.remove(&peer);
             self.topics.on_down(peer);
@@ -155,6 +233,7 @@ impl Messages {
     pub fn drop_subscriber(&mut self, peer: NodeId, topic: Topic) -> bool {
         let Some(list) = self.topics.subscribers.get_mut(&peer) else { return false };
         let was_subscribed = list.remove(&topic).is_some();
+        self.outbox.resume_topics(peer, |paused| *paused == topic);
         self.persist(MessageWrite::ForgetSubscriber(peer, topic));
         was_subscribed
     }
@@ -169,8 +248,10 @@ impl Messages {
     #[must_use]
     pub fn subscribers(&self) -> Vec<(NodeId, Subscription)> {
         let lists = self.topics.subscribers.iter();
-        let one =
-            |(topic, keep): (&Topic, &bool)| Subscription { topic: topic.clone(), keep: *keep };
+        let one = |(topic, term): (&Topic, &Term)| Subscription {
+            topic: topic.clone(),
+            keep: term.is_kept(),
+        };
         lists.flat_map(|(peer, list)| list.iter().map(|s| (*peer, one(s)))).collect()
     }
 
@@ -191,7 +272,9 @@ impl Messages {
     }
 
     pub(super) fn send_topics(&mut self, to: NodeId) {
-        let mail = Mail::Topics(self.topics.list());
+        // Naming the inbox costs a write, which only a persistent subscription needs.
+        let inbox = if self.topics.kept.is_empty() { self.inbox_id } else { Some(self.inbox_id()) };
+        let mail = Mail::Topics(self.topics.list(), inbox);
         self.outputs.push_back(MessagesOutput::Send { to, mail });
     }
 }

@@ -1,7 +1,7 @@
 //! The messaging wire format: deterministic CBOR in mesh message 15 (`spec/12-messages.md`).
 //!
 //! ```text
-//! 1 Deliver [envelope…]     2 Receipts [{id, verdict}…]     3 Topics [{topic, keep}…]
+//! 1 Deliver [envelope…]     2 Receipts [{id, verdict}…]     3 Topics [{topic, keep}…] inbox
 //! 4 Check inbox [id…]       5 Taken inbox [id…]
 //! ```
 //! There is no sender field because the link authenticates the sender.
@@ -25,9 +25,10 @@ pub enum Mail {
     /// Verdicts on delivered messages, also sent when the state of a download changes.
     #[n(2)]
     Receipts(#[n(0)] Vec<Receipt>),
-    /// The sender's complete subscription list, replacing the previous one.
+    /// The sender's complete subscription list, and its inbox if that has a name. It replaces the
+    /// previous list, except for the persistent subscriptions that were made for another inbox.
     #[n(3)]
-    Topics(#[n(0)] Vec<Subscription>),
+    Topics(#[n(0)] Vec<Subscription>, #[n(1)] Option<InboxId>),
     /// Asks which of the messages that were delivered to this inbox have been taken. Answered by
     /// [`Mail::Taken`].
     #[n(4)]
@@ -54,13 +55,17 @@ pub struct Receipt {
     /// Marks [`Verdict::Full`] as the refusal of an agent that is draining.
     #[n(4)]
     pub draining: Option<bool>,
+    /// Marks [`Verdict::Accepted`] as the receipt for an event that nobody has subscribed to, and
+    /// that was therefore discarded.
+    #[n(5)]
+    pub discarded: Option<bool>,
 }
 
 impl Receipt {
     /// Creates a receipt with nothing but a verdict.
     #[must_use]
     pub fn new(id: MessageId, verdict: Verdict) -> Self {
-        Self { id, verdict, inbox: None, draining: None }
+        Self { id, verdict, inbox: None, draining: None, discarded: None }
     }
 }
 
@@ -81,7 +86,7 @@ pub fn decode(bytes: &[u8]) -> Result<Mail, CborError> {
             (1..=BATCH_MAX).contains(&list.len()) && list.iter().all(is_well_formed)
         }
         Mail::Receipts(list) => (1..=BATCH_MAX).contains(&list.len()),
-        Mail::Topics(list) => {
+        Mail::Topics(list, _) => {
             list.len() <= TOPICS_MAX && list.windows(2).all(|w| w[0].topic < w[1].topic)
         }
         Mail::Check(_, ids) | Mail::Taken(_, ids) => ids.len() <= COPIES_PEER_MAX,

@@ -27,6 +27,7 @@ fn mail() -> Vec<(&'static str, Mail)> {
     let (inbox, id) = (InboxId(0x0102_0304_0506_0708), MessageId([0xa5; 16]));
     let unread = Receipt { inbox: Some(inbox), ..receipt(Verdict::Accepted) };
     let draining = Receipt { draining: Some(true), ..receipt(Verdict::Full) };
+    let discarded = Receipt { discarded: Some(true), ..receipt(Verdict::Accepted) };
     let kept = |name: &str, keep| Subscription { topic: topic(name), keep };
     let two = vec![parcel(MessageKind::Text, b"one"), parcel(MessageKind::Json, b"{\"n\":2}")];
     vec![
@@ -38,13 +39,15 @@ fn mail() -> Vec<(&'static str, Mail)> {
         ("fetched, gave up", {
             Mail::Receipts(vec![receipt(Verdict::Fetched), receipt(Verdict::GaveUp)])
         }),
-        ("no topics", Mail::Topics(vec![])),
-        ("two topics", Mail::Topics(vec![kept("a", false), kept("b", true)])),
+        ("no topics", Mail::Topics(vec![], None)),
+        ("two topics", Mail::Topics(vec![kept("a", false), kept("b", true)], None)),
         ("accepted into an inbox", Mail::Receipts(vec![unread])),
         ("draining", Mail::Receipts(vec![draining])),
         ("a check", Mail::Check(inbox, vec![id])),
         ("nothing taken", Mail::Taken(inbox, vec![])),
         ("one taken", Mail::Taken(inbox, vec![id])),
+        ("topics for an inbox", Mail::Topics(vec![kept("b", true)], Some(inbox))),
+        ("discarded", Mail::Receipts(vec![discarded])),
     ]
 }
 
@@ -77,9 +80,9 @@ fn the_bytes_are_pinned_and_read_back() {
         ("a text with a topic", deliver(with_topic)),
         ("a file without an offer", deliver(parcel(MessageKind::File, b"x"))),
         ("a file without a name", deliver(parcel(MessageKind::File, &offer("")))),
-        ("a topic twice", encode(&Mail::Topics(vec![subscription("a"), subscription("a")]))),
-        ("trailing byte", [encode(&Mail::Topics(vec![])), vec![0]].concat()),
-        ("65 topics", encode(&Mail::Topics(many))),
+        ("a topic twice", encode(&Mail::Topics(vec![subscription("a"), subscription("a")], None))),
+        ("trailing byte", [encode(&Mail::Topics(vec![], None)), vec![0]].concat()),
+        ("65 topics", encode(&Mail::Topics(many, None))),
     ];
     let invalid: Vec<_> = small
         .into_iter()

@@ -1,7 +1,7 @@
 //! Tables for the outbox, inbox, receipts and subscriptions.
 //!
-//! Messages are stored in wire format and validated again when loaded. The ID of the inbox and the
-//! placement of an outgoing message are rows of `meta`.
+//! Messages are stored in wire format and validated again when loaded. The ID of the inbox, the
+//! placement of an outgoing message and the inbox of a subscriber are rows of `meta`.
 
 use homing_core::io::{
     Addressee, Envelope, FileSource, InboxId, Incoming, MessageWrite, Outgoing, Placement,
@@ -9,7 +9,7 @@ use homing_core::io::{
 };
 use homing_core::messages::limits::BATCH_BYTES_MAX;
 use homing_core::messages::wire::is_well_formed;
-use homing_types::{MessageId, NodeId, Wall, cbor};
+use homing_types::{MessageId, NodeId, Topic, Wall, cbor};
 use rusqlite::{Connection, Row, Transaction, params};
 use serde_json::{from_str, json};
 
@@ -41,7 +41,7 @@ pub(super) fn write(t: &Transaction<'_>, write: &MessageWrite) -> rusqlite::Resu
         MessageWrite::Outgoing(message) => put_outgoing(t, message),
         MessageWrite::ForgetOutgoing(number) => {
             forget("outbox", *number)?;
-            forget_placement(t, *number)
+            forget_meta(t, &placement_key(*number))
         }
         MessageWrite::InboxId(id) => set_meta(t, INBOX_ID, &id.0.to_string()),
         MessageWrite::Incoming(Incoming { number, from, received, file, parcel }) => run(
@@ -58,11 +58,17 @@ pub(super) fn write(t: &Transaction<'_>, write: &MessageWrite) -> rusqlite::Resu
         MessageWrite::ForgetSeen(from, id) => {
             run(t, "DELETE FROM seen WHERE node_id = ?1 AND id = ?2", params![from.0, id.0])
         }
-        MessageWrite::Subscriber(peer, topic) => {
+        MessageWrite::Subscriber(peer, topic, inbox) => {
+            let key = subscriber_key(*peer, topic);
+            match inbox {
+                Some(inbox) => set_meta(t, &key, &inbox.0.to_string())?,
+                None => forget_meta(t, &key)?,
+            }
             let values = params![peer.0, topic.as_str()];
             run(t, "INSERT OR REPLACE INTO subscribers VALUES (?1, ?2)", values)
         }
         MessageWrite::ForgetSubscriber(peer, topic) => {
+            forget_meta(t, &subscriber_key(*peer, topic))?;
             let values = params![peer.0, topic.as_str()];
             run(t, "DELETE FROM subscribers WHERE node_id = ?1 AND topic = ?2", values)
         }
@@ -72,7 +78,7 @@ pub(super) fn write(t: &Transaction<'_>, write: &MessageWrite) -> rusqlite::Resu
 fn put_outgoing(t: &Transaction<'_>, message: &Outgoing) -> rusqlite::Result<()> {
     let (id, key) = (message.parcel.id, placement_key(message.number));
     match &message.placement {
-        Placement::Fixed => forget_placement(t, message.number)?,
+        Placement::Fixed => forget_meta(t, &key)?,
         Placement::Movable(Addressee::Tag(tag, fleet)) => {
             set_meta(t, &key, &format!("{id} movable {tag} {}", json!(fleet)))?
         }
@@ -104,8 +110,16 @@ fn placement_key(number: u64) -> String {
     format!("placement {number}")
 }
 
-fn forget_placement(t: &Transaction<'_>, number: u64) -> rusqlite::Result<()> {
-    run(t, "DELETE FROM meta WHERE key = ?1", params![placement_key(number)])
+fn subscriber_key(peer: NodeId, topic: &Topic) -> String {
+    format!("subscriber {peer} {topic}")
+}
+
+fn forget_meta(t: &Transaction<'_>, key: &str) -> rusqlite::Result<()> {
+    run(t, "DELETE FROM meta WHERE key = ?1", [key])
+}
+
+fn inbox_at(connection: &Connection, key: &str) -> rusqlite::Result<Option<InboxId>> {
+    Ok(meta(connection, key)?.and_then(|text| text.parse().ok()).map(InboxId))
 }
 
 /// Parses a placement, unless it is left over from another message with the same number.
@@ -140,12 +154,19 @@ pub(super) fn load(
         })
     })?;
     let seen = rows(connection, "SELECT number, node_id, id, verdict FROM seen", damaged, seen_of)?;
+
     let sql = "SELECT node_id, topic FROM subscribers";
-    let subscribers = rows(connection, sql, damaged, |row| {
+    let subscriptions: Vec<(NodeId, Topic)> = rows(connection, sql, damaged, |row| {
         let topic: String = row.get(1).ok()?;
         Some((id_of(row, 0)?, topic.parse().ok()?))
     })?;
-    let inbox_id = meta(connection, INBOX_ID)?.and_then(|text| text.parse().ok()).map(InboxId);
+    let mut subscribers = Vec::new();
+    for (peer, topic) in subscriptions {
+        let inbox = inbox_at(connection, &subscriber_key(peer, &topic))?;
+        subscribers.push((peer, topic, inbox));
+    }
+
+    let inbox_id = inbox_at(connection, INBOX_ID)?;
     Ok(StoredMessages { outgoing, inbox_id, incoming, seen, subscribers })
 }
 
@@ -230,5 +251,22 @@ mod tests {
         let parcel = cbor::encode(&outgoing[2].parcel);
         t.execute("UPDATE outbox SET parcel = ?1 WHERE number = 2", params![parcel]).unwrap();
         assert_eq!(load(&t, &mut 0).unwrap().outgoing, outgoing);
+    }
+
+    #[test]
+    fn a_subscription_is_read_back_with_its_latest_inbox() {
+        let mut connection = Connection::open_in_memory().unwrap();
+        super::super::schema::prepare(&mut connection, "memory".as_ref()).unwrap();
+        let t = connection.transaction().unwrap();
+        let peer = NodeId([7; 32]);
+        let topic: Topic = "builds".parse().unwrap();
+        for inbox in [Some(InboxId(1)), None, Some(InboxId(u64::MAX))] {
+            write(&t, &MessageWrite::Subscriber(peer, topic.clone(), inbox)).unwrap();
+            assert_eq!(load(&t, &mut 0).unwrap().subscribers, [(peer, topic.clone(), inbox)]);
+        }
+
+        write(&t, &MessageWrite::ForgetSubscriber(peer, topic.clone())).unwrap();
+        assert_eq!(load(&t, &mut 0).unwrap().subscribers, []);
+        assert_eq!(meta(&t, &subscriber_key(peer, &topic)).unwrap(), None);
     }
 }

@@ -191,6 +191,7 @@ impl Node {
             OutgoingState::Draining => (DeliveryState::Waiting, Some("draining")),
             OutgoingState::Fetching => (DeliveryState::Fetching, None),
             OutgoingState::NoSpace => (DeliveryState::Refused, Some("disk_full")),
+            OutgoingState::NotSubscribed => (DeliveryState::Waiting, Some("not_subscribed")),
         };
 
         let (state, why, size_bytes) = match &message.placement {

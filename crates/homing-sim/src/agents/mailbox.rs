@@ -1,6 +1,6 @@
 //! Simulated storage for messages between agents.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 
 use homing_core::io::{InboxId, Incoming, MessageWrite, Outgoing, StoredMessages, StoredReceipt};
 use homing_types::{MessageId, NodeId, Topic};
@@ -12,7 +12,7 @@ pub struct Mailbox {
     incoming: BTreeMap<u64, Incoming>,
     inbox_id: Option<InboxId>,
     seen: BTreeMap<(NodeId, MessageId), StoredReceipt>,
-    subscribers: BTreeSet<(NodeId, Topic)>,
+    subscribers: BTreeMap<(NodeId, Topic), Option<InboxId>>,
     /// Received messages in the order they were stored, including duplicates.
     pub arrived: Vec<(NodeId, MessageId)>,
 }
@@ -33,7 +33,9 @@ impl Mailbox {
             MessageWrite::ForgetIncoming(number) => _ = self.incoming.remove(&number),
             MessageWrite::Seen(seen) => _ = self.seen.insert((seen.from, seen.id), seen),
             MessageWrite::ForgetSeen(from, id) => _ = self.seen.remove(&(from, id)),
-            MessageWrite::Subscriber(peer, topic) => _ = self.subscribers.insert((peer, topic)),
+            MessageWrite::Subscriber(peer, topic, inbox) => {
+                _ = self.subscribers.insert((peer, topic), inbox)
+            }
             MessageWrite::ForgetSubscriber(peer, topic) => {
                 _ = self.subscribers.remove(&(peer, topic))
             }
@@ -47,7 +49,11 @@ impl Mailbox {
             inbox_id: self.inbox_id,
             incoming: self.incoming.values().cloned().collect(),
             seen: self.seen.values().copied().collect(),
-            subscribers: self.subscribers.iter().cloned().collect(),
+            subscribers: self
+                .subscribers
+                .iter()
+                .map(|((peer, topic), inbox)| (*peer, topic.clone(), *inbox))
+                .collect(),
         }
     }
 }

@@ -196,6 +196,7 @@ fn explanation(message: &OutboxMessage) -> String {
         "fetching" => &format!("{} of {} bytes sent", message.fetched_bytes, message.size_bytes),
         "disk_full" => "the peer has too little disk space, or cannot write to it",
         "inbox_full" => "the peer's inbox is full, or it cannot write to its disk",
+        "not_subscribed" => "the peer has lost its home; its events wait until it subscribes again",
         "not_trusted" => &format!("trust is not mutual; see: {HOMING} trust show {peer}"),
         "scope_denied" => "the peer does not accept messages from this agent, or needs attestation",
         "too_large" => "the file exceeds the peer's messages.file_bytes_max",

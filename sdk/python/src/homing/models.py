@@ -2483,9 +2483,9 @@ class OutboxMessage(Model):
     why: str | None = None
     """What holds the message: `offline`, `draining`, `inbox_full`, `disk_full`, `not_trusted`,
     `trust_expired`, `revoked`, `not_a_member`, `scope_denied`, `policy_denied`,
-    `attestation_pending`, `attestation_rejected`, `key_unchecked`, `retired` or
-    `superseded`. Or why it failed: `too_large`, `file_changed`, `file_corrupt`, `gave_up`,
-    `expired` or `cancelled`."""
+    `attestation_pending`, `attestation_rejected`, `key_unchecked`, `retired`, `superseded`
+    or `not_subscribed`. Or why it failed: `too_large`, `file_changed`, `file_corrupt`,
+    `gave_up`, `expired` or `cancelled`."""
     kind: BodyKind | None = None
     """The type of the body; unknown once the message has left the outbox."""
     topic: str | None = None

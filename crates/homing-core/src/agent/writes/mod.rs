@@ -21,12 +21,12 @@ use std::time::Duration;
 use homing_types::{Mono, Wall};
 
 use crate::audit::Fact;
-use crate::io::{RequestId, StorageFault};
+use crate::io::{MessageEvent, RequestId, StorageFault};
 use crate::messages::wire::{self as mail, Mail};
-use crate::{Answer, Batch, Message, Output, Write};
+use crate::{Answer, Batch, Event, Message, Output, Write};
 use deferred::DeferredWrite;
 use dependencies::{Need, Unsaved};
-use rows::{is_cache, row};
+use rows::{is_cache, may_linger, row};
 
 pub use dependencies::{Subject, Wait, reply_wait};
 
@@ -41,6 +41,9 @@ const HELD_MAX: usize = 4_096;
 const FACTS_MAX: usize = 1_024;
 /// A commit that takes longer has stalled. A working disk needs a few tens of milliseconds.
 const STALL: Duration = Duration::from_millis(200);
+/// How long a write that nobody needs yet waits for others to share its commit. A busy sender then
+/// syncs once for each message, and not again for its receipt.
+const LINGER: Duration = Duration::from_millis(20);
 /// The interval between retries.
 const RETRY: Duration = Duration::from_millis(250);
 /// How long commands wait for another program's lock before they fail.
@@ -95,6 +98,10 @@ pub struct WriteQueue {
     latest: u64,
     /// Everything up to this position is on disk.
     saved: u64,
+    /// Everything up to this position must be saved without delay.
+    urgent: u64,
+    /// When the writes after that have to be committed.
+    linger_until: Option<Mono>,
     /// The latest write to each row, with its position.
     writes: BTreeMap<String, (u64, Write)>,
     facts: VecDeque<(Wall, Fact)>,
@@ -109,12 +116,18 @@ impl WriteQueue {
     /// Queues a batch, which no commit splits.
     pub fn add(&mut self, now: Mono, batch: Batch) {
         for write in self.deferred.sort(batch, now) {
-            self.insert(write);
+            self.insert(now, write);
         }
     }
 
-    fn insert(&mut self, write: Write) {
+    fn insert(&mut self, now: Mono, write: Write) {
         let position = self.advance();
+        if may_linger(&write) {
+            self.linger_until.get_or_insert(now.after(LINGER));
+        } else {
+            self.urgent = position;
+        }
+
         self.unsaved.on_write(&write, position);
         let row = row(&write).unwrap_or_else(|| position.to_string());
         let max = if self.is_failing() { WRITES_MAX } else { WRITES_SLOW_MAX };
@@ -125,7 +138,7 @@ impl WriteQueue {
 
     /// Queues an audit entry. Returns the oldest one if that can wait no longer.
     pub fn add_fact(&mut self, time: Wall, fact: Fact) -> Option<(Wall, Fact)> {
-        self.advance();
+        self.urgent = self.advance();
         self.facts.push_back((time, fact));
         if self.facts.len() > FACTS_MAX { self.facts.pop_front() } else { None }
     }
@@ -156,8 +169,18 @@ impl WriteQueue {
             Output::Send { link, message } => self.unsaved.on_held(*link, message, need),
             _ => {}
         }
+
+        // Whoever waits for a delivery asks for the state of the message, which ends the lingering.
+        if !matches!(output, Output::Notify(Event::Message(MessageEvent::Delivered { .. }))) {
+            self.hurry(need);
+        }
         self.held.push((need, Held::Output(Box::new(output))));
         None
+    }
+
+    /// Ends the lingering of the writes that something waits for.
+    fn hurry(&mut self, need: Need) {
+        self.urgent = self.urgent.max(need.position(Wait::UntilStall));
     }
 
     /// Returns whether the same promise is held for the same link, because the core has repeated it.
@@ -177,6 +200,7 @@ impl WriteQueue {
             reader.wake();
         } else {
             self.held.retain(|(_, held)| !matches!(held, Held::Reader(it) if it.has_left()));
+            self.hurry(need);
             self.held.push((need, Held::Reader(reader)));
         }
     }
@@ -197,16 +221,17 @@ impl WriteQueue {
         match (self.running, self.failing) {
             (Some(running), _) => (!running.has_stalled).then(|| running.since.after(STALL)),
             (None, Some(failing)) => Some(failing.retry_at),
-            (None, None) if self.saved < self.latest => Some(Mono::default()),
-            (None, None) => self.deferred.due(),
+            (None, None) if self.saved < self.urgent => Some(Mono::default()),
+            (None, None) => self.linger_until.into_iter().chain(self.deferred.due()).min(),
         }
     }
 
     /// Starts a commit of everything that is queued. Only one may run at a time.
     pub fn begin(&mut self, now: Mono) -> Commit {
         for write in self.deferred.take_due(now) {
-            self.insert(write);
+            self.insert(now, write);
         }
+        self.linger_until = None;
         self.running = Some(Running { position: self.latest, since: now, has_stalled: false });
         let mut writes: Vec<_> = self.writes.values().collect();
         writes.sort_unstable_by_key(|(position, _)| *position);
@@ -217,7 +242,7 @@ impl WriteQueue {
     /// Makes the next commit include the write that could have waited.
     pub fn flush_deferred(&mut self, now: Mono) {
         if let Some(write) = self.deferred.take(now) {
-            self.insert(write);
+            self.insert(now, write);
         }
     }
 

@@ -1,8 +1,8 @@
-//! Which row a write changes, and whether it may be lost.
+//! Which row a write changes, and whether it may wait or be lost.
 
 use crate::Write;
 use crate::audit::witness::WitnessWrite;
-use crate::io::{MessageWrite, ReferenceWrite};
+use crate::io::{MessageWrite, Outgoing, Placement, ReferenceWrite};
 
 /// Names the row that a write replaces or deletes; `None` if it appends a row.
 pub(super) fn row(write: &Write) -> Option<String> {
@@ -26,7 +26,7 @@ pub(super) fn row(write: &Write) -> Option<String> {
         Write::Message(M::ForgetIncoming(number)) => format!("inbox {number}"),
         Write::Message(M::Seen(seen)) => format!("seen {} {}", seen.from, seen.id),
         Write::Message(M::ForgetSeen(from, id)) => format!("seen {from} {id}"),
-        Write::Message(M::Subscriber(peer, topic) | M::ForgetSubscriber(peer, topic)) => {
+        Write::Message(M::Subscriber(peer, topic, _) | M::ForgetSubscriber(peer, topic)) => {
             format!("subscriber {peer} {topic}")
         }
         Write::Reference(R::Own(own)) => format!("own reference {}", own.reference.point()),
@@ -41,6 +41,18 @@ pub(super) fn row(write: &Write) -> Option<String> {
             return None;
         }
     })
+}
+
+/// Returns whether the write only tidies the outbox, and so can wait for the next commit. If a crash
+/// loses it, the sender asks again, and the receiver recognises the message.
+pub(super) fn may_linger(write: &Write) -> bool {
+    matches!(
+        write,
+        Write::Message(
+            MessageWrite::ForgetOutgoing(_)
+                | MessageWrite::Outgoing(Outgoing { placement: Placement::Delivered(_), .. })
+        )
+    )
 }
 
 /// Returns whether losing the write breaks no promise to a user or peer.

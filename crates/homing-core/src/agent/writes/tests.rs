@@ -3,11 +3,12 @@ use std::time::Duration;
 
 use homing_types::statement::SignedStatement;
 use homing_types::{
-    AgentRecord, IdentityKey, InstanceId, NodeId, Now, Record, Seq, Statement, StatementKind,
+    AgentRecord, IdentityKey, InstanceId, MessageId, NodeId, Now, Record, Seq, Statement,
+    StatementKind,
 };
 
 use super::*;
-use crate::io::LinkId;
+use crate::io::{LinkId, MessageSummary, MessageWrite};
 use crate::message::{ByeReason, Hello, MESH_VERSION, TrustSync};
 
 const NOW: Now = Now { mono: Mono(0), wall: Wall(1_795_230_000_000) };
@@ -219,4 +220,27 @@ fn a_stalled_commit_releases_the_own_record_and_calls_but_no_promise() {
     }
     assert_eq!(kinds(queue.on_stalled()), ["records", "echo"]);
     assert_eq!(kinds(queue.on_saved()), ["trust"]);
+}
+
+#[test]
+fn tidying_the_outbox_shares_the_next_commit_unless_somebody_waits_for_it() {
+    let tidy = |number| vec![Write::Message(MessageWrite::ForgetOutgoing(number))];
+    let summary = MessageSummary { created: NOW.wall, bytes: 1, is_event: false };
+    let delivered =
+        MessageEvent::Delivered { to: key(2).node_id(), id: MessageId([1; 16]), summary };
+    let mut queue = WriteQueue::default();
+    queue.add(NOW.mono, tidy(1));
+    assert!(queue.filter(Output::Notify(Event::Message(delivered)), None).is_none());
+    queue.add(NOW.mono.after(LINGER / 2), tidy(2));
+    assert_eq!(queue.deadline(), Some(NOW.mono.after(LINGER)));
+
+    queue.add(NOW.mono, vec![Write::Record(record(2, 1))]);
+    assert_eq!(queue.deadline(), Some(Mono::default()));
+    assert_eq!(queue.begin(NOW.mono).batch.len(), 3);
+    assert_eq!(kinds(queue.on_saved()), ["other"]);
+    assert_eq!(queue.deadline(), None);
+
+    queue.add(NOW.mono, tidy(3));
+    queue.notify(&Subject::Messages, Box::new(PatientReader));
+    assert_eq!(queue.deadline(), Some(Mono::default()));
 }

@@ -5,7 +5,7 @@ use std::assert_matches;
 use super::*;
 
 impl Pair {
-    fn lose_disk(&mut self, side: usize) {
+    pub(super) fn lose_disk(&mut self, side: usize) {
         self.disks[side] = StoredMessages::default();
         self.restart(side);
     }

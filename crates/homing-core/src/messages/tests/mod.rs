@@ -2,6 +2,7 @@
 
 mod losses;
 mod replicas;
+mod subscribers;
 
 use std::assert_matches;
 use std::collections::VecDeque;
@@ -375,7 +376,7 @@ fn an_unwanted_event_corrects_the_subscription_list() {
     pair.ends[1].handle(pair.now, MessagesInput::Mail { from: id(0), mail, rights: ALL });
     let said: Vec<_> = std::iter::from_fn(|| pair.ends[1].poll_output()).collect();
     assert!(said.iter().any(
-        |o| matches!(o, MessagesOutput::Send { mail: Mail::Topics(list), .. } if list.is_empty())
+        |o| matches!(o, MessagesOutput::Send { mail: Mail::Topics(list, _), .. } if list.is_empty())
     ));
     assert!(pair.inbox().is_empty());
 }
@@ -383,21 +384,24 @@ fn an_unwanted_event_corrects_the_subscription_list() {
 #[test]
 fn answers_are_remembered_within_their_bound() {
     let mut pair = Pair::new();
-    for n in 0..SEEN_PEER_MAX + 10 {
-        pair.send(draft(&n.to_string())).unwrap();
+    let count = SEEN_PEER_MAX + SEEN_EVICTED_AT_ONCE + 10;
+    let mut sent = Vec::new();
+    for n in 0..count {
+        sent.push(pair.send(draft(&n.to_string())).unwrap());
         pair.read_all();
     }
+    let remembered: Vec<_> = pair.disks[1].seen.iter().map(|seen| seen.id).collect();
+    assert_eq!(remembered, sent[SEEN_EVICTED_AT_ONCE..]);
+    assert_eq!(pair.ends[0].view().delivered, count as u64);
+}
+
+#[test]
+fn the_receipts_for_events_that_are_not_kept_cost_no_write() {
     let mut receipts = inbox::ReceiptCache::default();
-    let mut forgotten = 0;
-    for n in 0..(SEEN_PEER_MAX as u32 + 10) {
-        let mut bytes = [0; 16];
-        bytes[..4].copy_from_slice(&n.to_be_bytes());
-        let (_, old) = receipts.put(id(0), MessageId(bytes), Verdict::Accepted);
-        forgotten += usize::from(old.is_some());
+    for n in 0..2 * SEEN_PEER_MAX as u128 {
+        assert_eq!(receipts.put(id(0), MessageId(n.to_be_bytes()), Verdict::Accepted, false), []);
     }
-    assert_eq!(forgotten, 10);
     assert_eq!(receipts.verdict(id(0), MessageId([0; 16])), None);
-    assert_eq!(pair.ends[0].view().delivered, SEEN_PEER_MAX as u64 + 10);
 }
 
 #[test]

@@ -29,6 +29,25 @@ fn an_unread_message_and_file_reach_a_successor_that_has_only_the_key() {
 }
 
 #[test]
+fn kept_events_wait_for_a_successor_that_has_only_the_key() {
+    let Fleet { admin, .. } = &Fleet::new();
+    let token = invite(admin, &[]);
+    let mut worker = member("worker", &token);
+    let keep = serde_json::json!({"topic": "builds", "keep": true});
+    worker.request("/v1/topics/keep", Some(&keep)).unwrap();
+    admin.until_ok(&["send", "worker", "hello", "--wait"]);
+    admin.until_json(&["topic", "list"], |it| it["subscribers"][0].is_object());
+    worker.kill();
+    admin.json(&["topic", "pub", "builds", "green"]);
+
+    let mut successor = worker.with_same_key();
+    successor.start(&[&["--hostname", "worker", "--join", &token], &LOOPBACK[..]].concat());
+    admin.until_json(&["outbox"], |it| it["messages"][0]["why"] == "not_subscribed");
+    let event = successor.json(&["topic", "sub", "builds", "--keep", "-c", "1", "--timeout", "1m"]);
+    assert_eq!(event["text"], "green");
+}
+
+#[test]
 fn a_message_to_a_tag_goes_to_the_one_member_that_the_result_names() {
     let fleet = Fleet::new();
     set_policy(&fleet.admin, POLICY);
