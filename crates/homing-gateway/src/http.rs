@@ -14,6 +14,7 @@ use std::pin::pin;
 
 use data_encoding::BASE64;
 use homing_api::{ApiError, Code};
+use homing_mcp::card;
 use http_body_util::{Either, Full};
 use hyper::body::Incoming;
 use hyper::header::{HOST, HeaderValue, PROXY_AUTHENTICATE, PROXY_AUTHORIZATION};
@@ -30,7 +31,7 @@ use crate::received::Received;
 use crate::serve::Gateway;
 use crate::target::{Destination, Route, Target};
 use crate::tunnel::FarEnd;
-use crate::{guard, headers, hop, local, tunnel, unshared};
+use crate::{base, guard, headers, hop, local, tunnel, unshared};
 
 /// The proxy user name that enables [`crate::Settings::mesh_only`] for one client, as in
 /// `http://mesh-only@127.0.0.1:7420`.
@@ -176,13 +177,24 @@ async fn route(
     let asked = request.uri().path_and_query().map_or("", PathAndQuery::as_str).to_owned();
     let (route, rest) = Route::with_path(&asked)?;
     let path = rest.parse().map_err(|_| ApiError::new(Code::Usage, "the path is malformed"))?;
-    // Any request may be for an A2A card, whose URLs the host then moves below this prefix.
+
+    // The server's URLs have to lead below this prefix. The host sees to that if it is told the
+    // base, which only a card needs.
+    let mut own_host = None;
     if !request.headers().contains_key(hop::BASE) {
         let host = guard::host(authority, request.headers())?;
-        let base = header(&format!("http://{host}{}", route.prefix))?;
-        request.headers_mut().insert(hop::BASE, base);
+        if card::may_be_asked_for(request.method(), request.headers(), request.body()) {
+            let base = header(&base::url(host, route.prefix))?;
+            request.headers_mut().insert(hop::BASE, base);
+        } else {
+            own_host = Some(host.to_owned());
+        }
     }
+
     let mut response = forward(gateway, request, &route.target, Some(path), None).await?;
+    if let Some(host) = own_host {
+        base::apply(response.headers_mut(), &route.target, &host, route.prefix);
+    }
     headers::localise(response.headers_mut(), route.prefix, &route.target);
     if endpoint::may_be_announced(response.headers())
         && let Either::Left(body) = response.body_mut()

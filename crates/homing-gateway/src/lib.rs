@@ -15,6 +15,7 @@
 
 mod affinity;
 mod answer;
+mod base;
 pub mod client;
 mod connection;
 pub mod downstream;

@@ -2,10 +2,27 @@
 //!
 //! All other bytes stay as they are, except for signatures, which cover the URLs (1.0 §8.4).
 
+use hyper::body::Body;
+use hyper::{HeaderMap, Method};
 use serde_json::Value;
 
+use crate::headers::{SESSION_ID, VERSION};
 use crate::rules::joined;
 use crate::tasks::json::{edited, items, members, scalar};
+
+/// A longer message is not read to see whether it asks for the extended card.
+pub const REQUEST_BYTES_MAX: u64 = 512;
+
+/// Returns whether the head of a request leaves open that its answer is a card.
+///
+/// Any GET may be for one, because a service's owner can choose the card's path.
+pub fn may_be_asked_for(method: &Method, headers: &HeaderMap, body: &impl Body) -> bool {
+    method == Method::GET
+        || (method == Method::POST
+            && body.size_hint().lower() <= REQUEST_BYTES_MAX
+            && !headers.contains_key(VERSION)
+            && !headers.contains_key(SESSION_ID))
+}
 
 /// Returns whether a message of JSON-RPC asks for the extended card (1.0 §3.1.11, 0.3 §7.10).
 pub fn is_asked_for(message: &[u8]) -> bool {

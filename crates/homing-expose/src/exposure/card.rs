@@ -12,7 +12,7 @@
 use futures_util::{StreamExt, stream};
 use homing_api::cards::CARD_BYTES_MAX;
 use homing_gateway::{Target, hop};
-use homing_mcp::card::{CardText, Interface};
+use homing_mcp::card::{CardText, Interface, REQUEST_BYTES_MAX, may_be_asked_for};
 use homing_types::Service;
 use http_body_util::{BodyExt, BodyStream, Either, Full, StreamBody};
 use hyper::body::{Body, Frame};
@@ -31,8 +31,6 @@ pub(super) const WELL_KNOWN: [&str; 2] =
     ["/.well-known/agent-card.json", "/.well-known/agent.json"];
 /// How the paths of cards end. The last two are extended cards in the REST binding.
 const ENDINGS: [&str; 4] = ["/agent-card.json", "/agent.json", "/extendedAgentCard", "/v1/card"];
-/// A longer message is not read to see whether it asks for the extended card.
-const REQUEST_BYTES_MAX: u64 = 512;
 
 /// A request that may be answered with a card.
 pub(super) struct CardRequest {
@@ -48,6 +46,10 @@ impl CardRequest {
         signs: &Signs,
         entry: &Entry,
     ) -> Option<Box<Self>> {
+        if !may_be_asked_for(request.method(), request.headers(), &request.body().held) {
+            return None;
+        }
+
         let own = entry.options.card_path.as_deref();
         let is_for_card = if request.method() == Method::GET {
             let path = request.uri().path();
