@@ -4,7 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
-use homing_api::content::ContentList;
+use homing_api::content::{ContentList, PublishContent};
 use homing_api::{ApiError, Code, Schema, words};
 use homing_control::agent::blocking;
 use homing_core::io::Holding;
@@ -18,8 +18,8 @@ use super::audiences::Audiences;
 use super::counts::Counts;
 use super::crowd::Crowds;
 use super::download::{Download, FetchSpec};
-use super::folder::Review;
 use super::folder::manifest::Manifest;
+use super::folder::{Review, check_volumes};
 use super::keepers::state::{Copies, Duties, Recovery, Refusals, Versions};
 use super::limits;
 use super::meter::Meter;
@@ -121,6 +121,11 @@ impl Content {
         let draft = self.import(what, false, &Arc::default()).await?;
         let review = draft.review.clone();
         Ok((self.settle(draft).await?, review))
+    }
+
+    /// Fails if a volume in the request's folder is no longer mounted.
+    pub async fn check_volumes(&self, request: PublishContent) -> Result<(), ApiError> {
+        self.with_store(move |store| check_volumes(&store.shelves, &request)).await
     }
 
     /// Stores a copy that may become a version of a reference. It stops when the meter is dropped.

@@ -326,6 +326,7 @@ impl Node {
         let content = &self.shared.content;
         let (text, draft) = match (&request.path, &request.value) {
             (Some(path), None) => {
+                content.check_volumes(request.clone()).await?;
                 let what = self.selection(path.clone(), request.exclude.clone());
                 let draft = content.draft_version(what, &meters.storing).await?;
                 if draft.review.files == 0 && !request.force {

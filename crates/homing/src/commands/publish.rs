@@ -7,12 +7,14 @@ use clap::Args;
 use homing_api::content::{PublishContent, PublishProgress};
 use homing_api::references::Reference;
 use homing_api::{ApiError, Code, HOMING, words};
+use homing_content::content::Shelves;
+use homing_content::content::folder::check_volumes;
 use homing_types::reference::content_path;
 use serde::Serialize;
 
 use super::Outcome;
 use super::progress::Progress;
-use super::sidecar::SharedPath;
+use super::sidecar::{SharedPath, shared_home};
 use crate::options::whole_seconds;
 use crate::output;
 use crate::session::Session;
@@ -45,7 +47,7 @@ pub(crate) struct PublishArgs {
     /// Publish at once, before the keepers have their copies on disk
     #[arg(long, conflicts_with = "wait")]
     no_wait: bool,
-    /// Let a folder without files replace the present version
+    /// Let a folder without files, or without one of its volumes, replace the present version
     #[arg(long, short)]
     yes: bool,
     /// End the reference this long after its owner last ran [default: forever]
@@ -75,7 +77,7 @@ pub(crate) async fn run(session: &Session, args: PublishArgs) -> Outcome {
         check_value(&args.name, value)?;
     }
     let file = match &args.file {
-        Some(path) => Some(SharedPath::of(session, path, args.exclude).await?),
+        Some(path) => Some(SharedPath::of(session, path, args.exclude.clone()).await?),
         None => None,
     };
 
@@ -92,6 +94,16 @@ pub(crate) async fn run(session: &Session, args: PublishArgs) -> Outcome {
         no_wait: args.no_wait,
         force: args.yes,
     };
+
+    // The daemon cannot check the volumes behind a copy, and knows nothing of a delegate's reference.
+    if let Some(original) = &args.file
+        && (file.as_ref().is_some_and(SharedPath::is_copy) || args.delegation.is_some())
+        && let Some((home, _)) = shared_home(session).await?
+    {
+        let path = Some(super::content::absolute_path(original)?);
+        let local = PublishContent { path, exclude: args.exclude, ..request.clone() };
+        check_volumes(&Shelves::at(home.join("content")), &local)?;
+    }
 
     if let Some(file) = &args.delegation {
         let value = stored_value(session, &request).await?;

@@ -48,6 +48,11 @@ impl SharedPath {
         })
     }
 
+    /// Returns whether the daemon reads a copy, because it cannot see the original.
+    pub(super) fn is_copy(&self) -> bool {
+        self.copy.is_some()
+    }
+
     /// Works like [`Self::of`] for a file that the daemon reads after this command has ended.
     pub(super) async fn for_message(session: &Session, local: &Path) -> Result<Self, ApiError> {
         let unsent = |code| ApiError::new(code, format!("{} cannot be sent", local.display()));

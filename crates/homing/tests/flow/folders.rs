@@ -104,6 +104,36 @@ fn a_destination_may_be_contain_and_be_mounted_as_a_volume() {
 }
 
 #[test]
+fn a_folder_whose_volume_is_gone_replaces_a_version_only_with_consent() {
+    if !in_namespace(CAN_MOUNT) {
+        return;
+    }
+    let place = checkpoint();
+    let dir = place.path();
+    let mut home = Home::new();
+    start(&mut home, "trainer", &[]);
+    let publish = ["publish", "model", "--file", &at(dir, "state")];
+    sh(dir, "mkdir state/disk; mount -t tmpfs none state/disk; echo 1 > state/disk/shard");
+    home.json(&publish);
+
+    // A job may empty a volume, or any other directory.
+    sh(dir, "rm state/disk/shard state/sub/step");
+    home.json(&publish);
+    sh(dir, "echo 2 > state/disk/shard");
+    home.json(&publish);
+
+    sh(dir, "umount state/disk");
+    let request = json!({"name": "model", "path": at(dir, "state")}).to_string();
+    assert_ne!(home.run(&["api", "/v1/content/publish", "--data", &request]).code, 0);
+    assert_eq!(home.failure(&publish)["code"], "would_undo");
+    home.json(&["fetch", "model", "-o", &at(dir, "out")]);
+    sh(dir, "grep -q 2 out/disk/shard");
+
+    home.json(&[&publish[..], &["--yes"]].concat());
+    home.json(&publish);
+}
+
+#[test]
 fn damaged_bytes_are_fetched_again_and_never_delivered() {
     let place = checkpoint();
     let dir = place.path();
@@ -114,7 +144,10 @@ fn damaged_bytes_are_fetched_again_and_never_delivered() {
     let stored = stored_weights(&reader);
     rot(&stored);
     rot(&dir.join("out/weights"));
-    reader.json(&["fetch", "a/model", "-o", &at(dir, "out")]);
+    // In a destination, damage looks like an edit.
+    let refusal = reader.failure(&["fetch", "a/model", "-o", &at(dir, "out")]);
+    assert_eq!(refusal["code"], "already_exists", "{refusal}");
+    reader.json(&["fetch", "a/model", "-o", &at(dir, "out"), "--force"]);
     sh(dir, "diff -r state out");
     rot(&stored);
     let cid = stored.file_name().unwrap().to_str().unwrap();

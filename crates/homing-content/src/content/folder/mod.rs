@@ -5,11 +5,13 @@ pub(super) mod import;
 pub mod manifest;
 mod placed;
 mod plan;
+mod records;
 mod review;
 mod source;
 mod staging;
 mod survey;
 mod update;
+mod volumes;
 
 pub use self::destination::Destination;
 pub use self::placed::FileDestination;
@@ -17,6 +19,7 @@ pub use self::plan::Overwrite;
 pub use self::review::Review;
 pub(crate) use self::source::Source;
 pub use self::update::finish_updates;
+pub use self::volumes::check_volumes;
 
 #[cfg(test)]
 mod tests;

@@ -5,10 +5,9 @@
 //! Without a record, everything in a destination counts as the user's.
 
 use std::collections::BTreeMap;
-use std::fs::{DirBuilder, File, Metadata};
+use std::fs::{File, Metadata};
 use std::io;
-use std::os::unix::ffi::OsStrExt;
-use std::os::unix::fs::{DirBuilderExt, MetadataExt};
+use std::os::unix::fs::MetadataExt;
 use std::path::{Path, PathBuf};
 use std::time::UNIX_EPOCH;
 
@@ -17,9 +16,10 @@ use minicbor::bytes::ByteVec;
 use minicbor::{Decode, Encode};
 
 use super::manifest::inside;
+use super::records;
 use crate::content::copy::hash;
-use crate::content::limits::{DESTINATIONS_MAX, REFERENCES_PER_DESTINATION_MAX};
-use crate::content::store::shelves::{FileStamp, Shelf, Shelves, id_of};
+use crate::content::limits::REFERENCES_PER_DESTINATION_MAX;
+use crate::content::store::shelves::{FileStamp, Shelves};
 
 /// One version of a folder, as it was written.
 #[derive(Clone, Debug, Encode, Decode)]
@@ -148,20 +148,12 @@ impl Placed {
         self.save(shelves, &next)?;
         update()?;
         std::fs::rename(&next, present)?;
-        forget_oldest(next.parent().expect("it is in the store"));
+        records::forget_oldest(&next);
         Ok(())
     }
 
     fn save(&self, shelves: &Shelves, file: &Path) -> io::Result<()> {
-        let owner = std::fs::metadata(shelves.dir(Shelf::Top))?;
-        let dir = file.parent().expect("it is in the store");
-        DirBuilder::new().recursive(true).mode(0o700).create(dir)?;
-        homing_os::disk::replace_file(file, &homing_types::cbor::encode(self))?;
-        // Root can fetch for another user's daemon, which must still be able to use its home.
-        for path in [dir, file] {
-            let _ = std::os::unix::fs::chown(path, Some(owner.uid()), Some(owner.gid()));
-        }
-        Ok(())
+        records::save(shelves, file, &homing_types::cbor::encode(self))
     }
 }
 
@@ -180,16 +172,13 @@ impl FileDestination<'_> {
     /// # Errors
     /// If the file cannot be read.
     pub fn is_replaceable(&self, cid: ContentId, lineage: &[String]) -> io::Result<bool> {
-        let Some(found) = self.path.metadata().ok().filter(|found| found.len() > 0) else {
+        if !self.path.metadata().is_ok_and(|found| found.len() > 0) {
             return Ok(true);
-        };
+        }
         let [_, record] = paths(self.shelves, self.path);
         let placed: Option<Placed> =
             std::fs::read(record).ok().and_then(|bytes| minicbor::decode(&bytes).ok());
         let written = placed.and_then(|placed| placed.entries.into_values().next().flatten());
-        if is_untouched(written.as_ref(), &found) {
-            return Ok(true);
-        }
 
         let present = hash(&File::open(self.path)?)?;
         Ok(present == cid
@@ -216,21 +205,8 @@ pub(super) fn is_untouched(placed: Option<&PlacedFile>, found: &Metadata) -> boo
     placed.map_or(found.is_dir(), |file| found.is_file() && file.stamp == FileStamp::of(found))
 }
 
-/// Bounds the records, for a job that fetches into a new directory each time.
-fn forget_oldest(dir: &Path) {
-    let entries = std::fs::read_dir(dir).into_iter().flatten().flatten();
-    let dated =
-        entries.filter_map(|entry| Some((entry.metadata().ok()?.modified().ok()?, entry.path())));
-    let mut dated: Vec<_> = dated.collect();
-    dated.sort_unstable();
-    for (_, path) in dated.into_iter().rev().skip(DESTINATIONS_MAX) {
-        let _ = std::fs::remove_file(path);
-    }
-}
-
 fn paths(shelves: &Shelves, destination: &Path) -> [PathBuf; 2] {
-    let name = id_of(destination.as_os_str().as_bytes()).to_string();
-    let present = shelves.dir(Shelf::Top).join(".placed").join(name);
+    let present = records::path(shelves, ".placed", destination);
     [present.with_extension("next"), present]
 }
 

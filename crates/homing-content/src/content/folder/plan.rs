@@ -262,17 +262,18 @@ impl<'a> Plan<'a> {
         if written.is_empty() {
             return Err(in_the_way(path));
         }
-        if written.iter().any(|file| is_untouched(file.as_ref(), found)) {
+        if found.is_dir() && written.iter().any(|file| file.is_none()) {
             return Ok(());
         }
 
+        // An edit can keep a file's size and time, so only its bytes can show that there was none.
         let cid =
             found.is_file().then(|| hash(&File::open(inside(self.root, path))?)).transpose()?;
         if written.iter().any(|file| file.is_some_and(|file| Some(file.cid) == cid)) {
             return Ok(());
         }
         let why = format!(
-            "the folder would replace {}, which was edited after it was fetched",
+            "the folder would replace {}, which was edited or damaged after it was fetched",
             shown(path)
         );
         Err(io::Error::new(ErrorKind::DirectoryNotEmpty, why))
@@ -381,7 +382,11 @@ impl<'a> Plan<'a> {
             self.present.volumes.contains(&dir) && !self.placed.entries.contains_key(&dir)
         };
         let is_shared = self.others.iter().any(|it| it.entries.contains_key(path));
-        (!is_shared && self.recorded(path).is_some_and(|it| is_untouched(it.as_ref(), found)))
+        let is_as_fetched = || {
+            self.recorded(path).is_some_and(|it| is_untouched(it.as_ref(), found))
+                && self.check_unedited(path, found).is_ok()
+        };
+        (!is_shared && is_as_fetched())
             || (self.overwrite == Overwrite::All && !ancestors(path).any(is_foreign))
     }
 }

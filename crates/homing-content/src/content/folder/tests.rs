@@ -249,6 +249,23 @@ fn an_edit_is_replaced_only_by_force_and_never_just_deleted() {
 }
 
 #[test]
+fn an_edit_that_keeps_size_and_time_is_still_an_edit() {
+    let bench = Bench::new();
+    bench.place(bench.publish(&files(&[("dropped", "1"), ("state", "1")])), false).unwrap();
+    for name in ["out/dropped", "out/state"] {
+        let path = bench.path(name);
+        let modified = path.metadata().unwrap().modified().unwrap();
+        fs::write(&path, "e").unwrap();
+        fs::File::open(&path).unwrap().set_modified(modified).unwrap();
+    }
+
+    let next = bench.publish(&files(&[("state", "2")]));
+    assert_eq!(bench.place(next, false).unwrap_err().code, Code::AlreadyExists);
+    bench.place(next, true).unwrap();
+    assert_eq!(read(&bench.path("out")), files(&[("dropped", "e"), ("state", "2")]));
+}
+
+#[test]
 fn a_link_in_the_destination_is_never_written_through() {
     let bench = Bench::new();
     let outside = files(&[("vocab", "precious")]);
