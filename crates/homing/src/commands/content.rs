@@ -1,6 +1,7 @@
 //! `homing content`: files that this agent keeps under their CID and serves to trusted peers.
 
 use std::path::{Path, PathBuf};
+use std::str::FromStr;
 
 use clap::Subcommand;
 use homing_api::documents::{AddContentRequest, AddedContent, RemoveContentRequest};
@@ -35,7 +36,7 @@ pub(crate) enum ContentCommand {
     #[command(after_help = help_text!("content-rm"))]
     Rm {
         /// The content to remove
-        #[arg(required = true, value_name = "CID")]
+        #[arg(required = true, value_name = "CID", value_parser = content_id)]
         cids: Vec<ContentId>,
         #[command(flatten)]
         plan: PlanFlags,
@@ -100,6 +101,11 @@ async fn remove(session: &Session, cids: &[ContentId], plan: &PlanFlags) -> Outc
         session.out.result(&done, || vec![cid.to_string()], || format!("{cid} {outcome}\n"));
     }
     Ok(OK)
+}
+
+/// Parses a CID, also in the form `/ipfs/CID` in which a reference shows it.
+fn content_id(text: &str) -> Result<ContentId, <ContentId as FromStr>::Err> {
+    text.strip_prefix("/ipfs/").unwrap_or(text).trim_end_matches('/').parse()
 }
 
 /// Returns the absolute path, because the daemon has a different working directory.
