@@ -14,7 +14,7 @@ use homing_core::io::{PeerRef, RosterEntry};
 use homing_os::boxed;
 use homing_types::fleet::limits::REMOVAL_MEMBERS_MAX;
 use homing_types::fleet::{Body, Ledger, short_key};
-use homing_types::{NodeId, Wall};
+use homing_types::{NodeId, PublicKey, Wall};
 
 use crate::admin::{Admin, is_prefix, only};
 use crate::clock;
@@ -94,13 +94,25 @@ impl Admin<'_> {
         let first = roster.members.iter().find(|member| seen.contains(&member.node_id));
         let key = first.and_then(|member| member.membership.invitation.as_ref()?.parse().ok());
         let open = key.filter(|key| admits(&ending.ledger, key));
-        ending.invitation = open.map(|key| key.to_string());
+        if let Some(key) = open
+            && !self.is_used_up(&ending.ledger, &key).await?
+        {
+            ending.invitation = Some(key.to_string());
+        }
         ending.end_counted_members(&roster);
         ending.end_roles(&roster, None);
         if !keep_invitation {
             self.close_invitations(&mut ending, &roster, &new).await?;
         }
         Ok(ending)
+    }
+
+    /// Returns whether this agent has counted all uses of an invitation.
+    async fn is_used_up(&self, ledger: &Ledger, key: &PublicKey) -> Result<bool, ApiError> {
+        let limit = ledger.invitation(key).and_then(|notice| notice.invitation()?.limit);
+        let (Some(limit), Some(daemon)) = (limit, self.daemon) else { return Ok(false) };
+        let uses = daemon.export_fleets().await?.uses;
+        Ok(uses.get(&key.to_string()).is_some_and(|used| *used >= limit.count))
     }
 
     /// Closes the invitations with which the removed machines could join again under new keys.
