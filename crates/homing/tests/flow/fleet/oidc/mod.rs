@@ -183,6 +183,19 @@ fn workloads_join_by_their_tokens_until_the_rule_is_withdrawn() {
 }
 
 #[test]
+fn a_rule_with_an_audience_of_its_own_admits_only_tokens_for_that() {
+    let (fleet, issuer) = (Fleet::new(), Issuer::start());
+    let usual = format!("homing:{}", text(&fleet.admin.json(&["fleet", "show"])["id"]));
+    let rule = issuer.trust(&fleet.admin, &["--audience", "api://research"]);
+
+    let why = refusal(&rule, &issuer.token(&rule, &json!({"aud": usual})));
+    assert!(why.contains("its audience is"), "{why}");
+
+    let token = issuer.token(&rule, &json!({"aud": "api://research"}));
+    assert_eq!(workload(&rule, "a", &token).json(&["up"])["fleet"]["state"], "member");
+}
+
+#[test]
 fn a_refusal_names_what_is_wrong_with_the_token() {
     let (fleet, issuer) = (Fleet::new(), Issuer::start());
     let jwks = || write(&fleet.admin, "jwks.json", &issuer.keys().to_string());
