@@ -6,6 +6,7 @@ use std::sync::Arc;
 use async_trait::async_trait;
 use futures_util::StreamExt;
 use futures_util::stream::{self, BoxStream};
+use homing_api::json_size::has_too_many_values;
 use homing_mcp::message::Message;
 use homing_mcp::wire::{INVALID_PARAMS, LIST_TOOLS, LISTEN};
 use serde_json::{Value, json};
@@ -77,8 +78,14 @@ impl Server for Entry {
 
 impl Entry {
     fn note_capabilities(&self, request: &Request) {
-        let stated = member(&request.meta(), "io.modelcontextprotocol/clientCapabilities");
-        if let Some(stated) = stated.or_else(|| member(&request.params, "capabilities")) {
+        let read = |object: &RawObject, key: &str| {
+            if has_too_many_values(object.get(key)?.get().as_bytes()) {
+                return None;
+            }
+            member(object, key)
+        };
+        let stated = read(&request.meta(), "io.modelcontextprotocol/clientCapabilities");
+        if let Some(stated) = stated.or_else(|| read(&request.params, "capabilities")) {
             *self.daemon.capabilities.lock() = stated;
         }
     }
