@@ -43,6 +43,8 @@ mod mcp_bridge;
 mod mcp_install;
 mod mcp_moves;
 mod mcp_transports;
+#[cfg(target_os = "linux")]
+mod memory;
 mod messages;
 mod monitoring;
 mod moves;
