@@ -269,9 +269,6 @@ fn an_expired_message_is_reported_as_failed() {
     let a = peer_of(&mut b);
     b.kill();
     assert_eq!(a.run(&["send", "b", "late", "--expires", "200ms", "--wait"]).code, 6);
-    let outbox = a.run(&["outbox"]);
-    assert!(
-        !outbox.stdout.contains("delivered") && outbox.stderr.contains("expired"),
-        "{outbox:?}"
-    );
+    let outbox = a.run(&["outbox"]).stdout;
+    assert!(outbox.contains("failed") && outbox.contains("expired"), "{outbox}");
 }
