@@ -183,6 +183,7 @@ impl Messages {
                 self.outbox.on_up(peer, not_before);
                 self.topics.on_up(peer, instance);
                 self.send_topics_if_any(peer);
+                self.remind(peer, None);
             }
             MessagesInput::PeerDown { peer } => {
                 self.outbox.on_down(peer);
@@ -350,7 +351,8 @@ impl Messages {
             Mail::Receipts(receipts) => self.on_receipts(now, from, &receipts),
             Mail::Check(inbox, ids) if rights.trusted => self.on_check(from, inbox, ids),
             Mail::Taken(inbox, ids) if rights.trusted => self.on_report(now, from, inbox, &ids),
-            Mail::Check(..) | Mail::Taken(..) => {}
+            Mail::Kept(inbox, topic) if rights.trusted => self.on_reminder(inbox, topic),
+            Mail::Check(..) | Mail::Taken(..) | Mail::Kept(..) => {}
             Mail::Topics(list, inbox) => self.on_topics(from, &list, inbox, rights),
         }
     }

@@ -5,6 +5,7 @@
 //!
 //! A subscriber that returns without its store has forgotten what it kept, so its lists cannot end
 //! those subscriptions. The publisher tells it apart by the ID of its inbox, and goes on queueing.
+//! It also reminds the subscriber, which takes a subscription over as soon as a program listens.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -212,10 +213,33 @@ impl Messages {
             self.persist(write);
         }
 
+        self.remind(peer, inbox);
         self.outbox.retry_now(peer);
         self.outbox.resume_topics(peer, |topic| {
             list.iter().any(|it| it.topic == *topic) || !self.topics.is_kept_by(peer, topic)
         });
+    }
+
+    /// Names the persistent subscriptions that a peer may have forgotten, before their events go out.
+    /// Those of its present inbox need no reminder.
+    pub(super) fn remind(&mut self, peer: NodeId, present: Option<InboxId>) {
+        for (topic, term) in self.topics.subscribers.get(&peer).into_iter().flatten() {
+            if let Term::Kept(Some(inbox)) = *term
+                && present != Some(inbox)
+            {
+                let mail = Mail::Kept(inbox, topic.clone());
+                self.outputs.push_back(MessagesOutput::Send { to: peer, mail });
+            }
+        }
+    }
+
+    /// Takes over an earlier host's subscription to a topic that a program listens to. Otherwise the
+    /// events that were kept for this agent would be lost if that program ended before reading them all.
+    pub(super) fn on_reminder(&mut self, inbox: InboxId, topic: Topic) {
+        if self.inbox_id != Some(inbox) && self.topics.listens(&topic) {
+            // The topic is in the list already, so it is within the limit.
+            let _ = self.keep(topic, true);
+        }
     }
 
     /// Drops the non-persistent subscriptions of a peer that has gone. Its next link would bring them.

@@ -2,13 +2,13 @@
 //!
 //! ```text
 //! 1 Deliver [envelope…]     2 Receipts [{id, verdict}…]     3 Topics [{topic, keep}…] inbox
-//! 4 Check inbox [id…]       5 Taken inbox [id…]
+//! 4 Check inbox [id…]       5 Taken inbox [id…]              6 Kept inbox topic
 //! ```
 //! There is no sender field because the link authenticates the sender.
 
-use homing_types::MessageId;
 use homing_types::cbor::{self, CborError};
 use homing_types::limits::MESSAGE_BYTES_MAX;
+use homing_types::{MessageId, Topic};
 use minicbor::{Decode, Encode};
 
 use super::limits::{
@@ -37,6 +37,9 @@ pub enum Mail {
     /// has sent [`Mail::Check`].
     #[n(5)]
     Taken(#[n(0)] InboxId, #[n(1)] Vec<MessageId>),
+    /// Reminds the receiver of a persistent subscription that it has made for this inbox.
+    #[n(6)]
+    Kept(#[n(0)] InboxId, #[n(1)] Topic),
 }
 
 /// The receiver's verdict on one message.
@@ -90,6 +93,7 @@ pub fn decode(bytes: &[u8]) -> Result<Mail, CborError> {
             list.len() <= TOPICS_MAX && list.windows(2).all(|w| w[0].topic < w[1].topic)
         }
         Mail::Check(_, ids) | Mail::Taken(_, ids) => ids.len() <= COPIES_PEER_MAX,
+        Mail::Kept(..) => true,
     };
     if sound { Ok(mail) } else { Err(CborError::OutOfBounds) }
 }

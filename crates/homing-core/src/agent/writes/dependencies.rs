@@ -226,6 +226,8 @@ impl Unsaved {
             Message::Mail(bytes) => match mail::decode(bytes) {
                 Ok(Mail::Deliver(all)) => self.promise(all.iter().map(|p| Subject::Message(p.id))),
                 Ok(Mail::Receipts(all)) => self.promise(all.iter().map(|r| Subject::Message(r.id))),
+                // It promises nothing, and must not arrive after the events of its topic.
+                Ok(Mail::Kept(..)) => Need::default(),
                 _ => self.need(&Subject::Messages, Wait::UntilFault),
             },
             Message::Reference(bytes) => match notes::decode(bytes) {

@@ -66,18 +66,22 @@ fn events_that_expire_while_they_wait_for_a_new_subscription_leave_a_gap() {
 }
 
 #[test]
-fn a_listener_on_the_new_host_gets_the_events_and_does_not_end_the_subscription() {
-    let mut pair = Pair::with_queued_events();
-    pair.lose_disk(1);
-    pair.link();
-    for topics in [vec![topic("t")], vec![]] {
-        pair.ends[1].listen(topics).unwrap();
-        pair.settle();
-    }
-    assert_eq!(pair.events[1].len(), 2);
+fn a_listener_on_the_new_host_takes_the_subscription_over() {
+    for listens_before_the_link in [false, true] {
+        let mut pair = Pair::with_queued_events();
+        pair.lose_disk(1);
+        if listens_before_the_link {
+            pair.ends[1].listen(vec![topic("t")]).unwrap();
+        }
+        pair.link();
+        for topics in [vec![topic("t")], vec![]] {
+            pair.ends[1].listen(topics).unwrap();
+            pair.settle();
+        }
 
-    pair.publish("three");
-    assert_eq!(pair.states(), [OutgoingState::NotSubscribed]);
+        pair.publish("three");
+        assert_eq!(pair.inbox(), ["one", "two", "three"]);
+    }
 }
 
 #[test]
