@@ -59,23 +59,50 @@ pub fn at_socket(path: &Path) -> Option<Secret> {
         .then_some(Secret::Socket)
 }
 
-/// Returns whether other programs usually keep secrets under this name.
+/// Returns whether other programs usually keep secrets under this name, or it is a copy of such a file.
 #[must_use]
 pub fn is_often_private(path: &Path) -> bool {
-    let name = name_of(path);
+    let name = original_name(name_of(path));
     match name.rsplit_once('.') {
         Some((_, "example" | "sample" | "template" | "dist")) => false,
         Some(
             ("", "git" | "hg" | "svn" | "ssh" | "gnupg" | "aws" | "kube" | "docker")
             | ("", "envrc" | "netrc" | "npmrc" | "pypirc" | "pgpass" | "git-credentials")
             | ("", "htpasswd")
-            | (_, "env" | "headers" | "token" | "pem" | "key" | "p12" | "age")
+            | (_, "env" | "headers" | "token" | "pem" | "key" | "p12" | "age" | "tfstate")
             | ("credentials" | "secrets", "json" | "toml" | "yaml" | "yml"),
         ) => true,
+        Some(("", rest)) if rest.ends_with("_history") => true,
         _ => name.starts_with(".env.") || ["id_rsa", "id_ecdsa", "id_ed25519"].contains(&name),
+    }
+}
+
+/// Removes what an editor or a user adds to the name of a backup, as in `.env~` or `#.env#`.
+fn original_name(name: &str) -> &str {
+    let name = name.trim_matches(['#', '~']);
+    match name.rsplit_once('.') {
+        Some((original, "bak" | "backup" | "old" | "orig" | "save" | "swp")) => original,
+        _ => name,
     }
 }
 
 fn name_of(path: &Path) -> &str {
     path.file_name().and_then(|name| name.to_str()).unwrap_or_default()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_backup_is_as_private_as_its_original() {
+        let is_private = |name| is_often_private(Path::new(name));
+        for name in [".env~", "#.env#", "server.key.bak", ".server.key.swp", "a.tfstate.backup"] {
+            assert!(is_private(name), "{name}");
+        }
+        assert!(is_private(".bash_history"));
+        for name in ["model.pt.bak", ".env.example~", "train_history", "~", ".bak"] {
+            assert!(!is_private(name), "{name}");
+        }
+    }
 }
