@@ -3,6 +3,7 @@
 //! The secret of an invitation with a label is derived from the signing key. A set-up script thus
 //! gets the same token at every run, on any machine that has the key, and nothing has to store it.
 
+use std::collections::BTreeSet;
 use std::net::SocketAddr;
 use std::time::Duration;
 
@@ -17,7 +18,7 @@ use homing_os::{boxed, pasted, spelling};
 use homing_types::fleet::limits::{NEVER, TOKEN_PEERS_MAX};
 use homing_types::fleet::{Body, Invitation, Label, Ledger, Notice, Token, UseLimit, short_key};
 use homing_types::limits::RELAYS_MAX;
-use homing_types::{IdentityKey, Name, PublicKey, RelayRef, Ticket};
+use homing_types::{IdentityKey, Name, PublicKey, RelayRef, Service, Ticket};
 
 use crate::admin::Admin;
 use crate::history::is_own;
@@ -340,8 +341,8 @@ fn invitation(
     let mut invitation = Invitation::new(key, period.expires);
     invitation.lasting = period.lasting.then_some(true);
     invitation.tags = tags(&request.tags)?;
-    invitation.uses = request.may_use.clone();
-    invitation.offers = request.may_offer.clone();
+    invitation.uses = request.may_use.as_deref().map(sorted);
+    invitation.offers = request.may_offer.as_deref().map(sorted);
     invitation.ephemeral = request.ephemeral.then_some(true);
     invitation.names = request.name.as_deref().map(name_pattern).transpose()?;
 
@@ -374,4 +375,9 @@ fn ticket(text: &str) -> Result<Ticket, ApiError> {
             "give a member's HOST:PORT, or the ticket from `homing info --ticket` on that member",
         )
     })
+}
+
+/// Orders a list of services, so that a repeated request is recognised in any order.
+fn sorted(services: &[Service]) -> Vec<Service> {
+    BTreeSet::from_iter(services).into_iter().cloned().collect()
 }

@@ -46,6 +46,11 @@ fn the_administrators_commands_change_something_only_once() {
     let second = changes_once(admin, &[&workers[..], &["--tag", "gpu"]].concat());
     assert_ne!(second["id"], first["id"]);
     assert!(second["plan"]["changes"].to_string().contains("close"), "{second}");
+
+    // The order of a list is no term.
+    let may_use = |list| ["fleet", "invite", "shop", "--label", "users", "--may-use", list];
+    changes_once(admin, &may_use("web,db"));
+    assert_eq!(admin.json(&may_use("db,web"))["changed"], false);
 }
 
 #[test]
