@@ -60,6 +60,7 @@ impl Exposures {
             if !replaced.is_empty() {
                 plan.change(format!("change {name}: {}", replaced.join(", ")));
                 plan.cuts = self.connections_to(&name);
+                plan.gains = uncovered(&old, &entry);
             } else if is_running {
                 staying = Some(old.clone());
             } else {
@@ -166,4 +167,16 @@ impl Exposures {
         // An agent that has stopped has no callers.
         self.callers(entry).await.unwrap_or_default().into_iter().map(describe).collect()
     }
+}
+
+/// Lists the files that a folder has left out, and that its replacement would serve.
+fn uncovered(old: &Entry, new: &Entry) -> Vec<String> {
+    let is_gone = |pattern: &&String| {
+        old.target == new.target
+            && !pattern.starts_with('!')
+            && !new.options.exclude.contains(pattern)
+    };
+    let gone = old.options.exclude.iter().filter(is_gone);
+    gone.map(|pattern| format!("the callers of {}: the files that match {pattern}", new.name))
+        .collect()
 }

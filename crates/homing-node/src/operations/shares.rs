@@ -14,6 +14,7 @@ use homing_core::view::PeerView;
 use homing_core::{Agent, Answer, Command};
 use homing_os::random::random_seed;
 use homing_os::spelling;
+use homing_types::permit::describe_limits;
 use homing_types::statement::SignedStatement;
 use homing_types::ticket::{ShareSecret, ShareTicket};
 use homing_types::{Now, Scope, Service, Wall};
@@ -38,6 +39,10 @@ impl Node {
                 format!("a share of {service} cannot limit {other}"),
             ));
         }
+        // The core checks this too, but a dry run does not reach it.
+        if let Some(fault) = limits.values().find_map(|it| it.filter.fault()) {
+            return Err(ApiError::new(Code::Usage, fault));
+        }
         let requirement = require.as_deref().map(parse_requirement).transpose()?.flatten();
         let lifetime = lifetime_s.map(Duration::from_secs).or(self.shared.config.trust.lifetime);
         let ticket = self.ticket().await?.parse().expect("this agent's ticket is valid");
@@ -57,7 +62,12 @@ impl Node {
         let share = of_offer(&offer);
         let mut plan = Plan::on(&());
         plan.change(format!("make a line that lends {}", share.service));
-        plan.gains.push(format!("the first agent to run it: {}, {}", share.service, until(&share)));
+        let mut terms = format!("{}, {}", share.service, until(&share));
+        if !share.limits.is_empty() {
+            let limits = ServiceLimits::by_service(&share.limits);
+            terms = format!("{terms}, limited: {}", describe_limits(&limits));
+        }
+        plan.gains.push(format!("the first agent to run it: {terms}"));
         if !plan.goes_ahead(&apply)? {
             let share = Share { id: None, ..share };
             return Ok(NewShare {
