@@ -36,7 +36,7 @@ pub(crate) fn apply(headers: &mut HeaderMap, target: &Target, host: &str, prefix
 
 fn moved(value: &HeaderValue, origin: &str, base: &str) -> Option<HeaderValue> {
     let mut new = String::new();
-    for word in value.to_str().ok()?.split_inclusive(DELIMITERS) {
+    for word in str::from_utf8(value.as_bytes()).ok()?.split_inclusive(DELIMITERS) {
         // A URL in the query of another is none that the client follows.
         if let Some((before, rest)) = word.split_once(origin)
             && !before.contains(['/', '?'])

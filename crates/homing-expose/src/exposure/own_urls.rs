@@ -164,7 +164,8 @@ impl OwnUrls {
 
     /// Returns a header's value with the caller's URLs, or `None` if it has one that misleads.
     fn relocated(&self, value: HeaderValue, caller: &CallerBase) -> Option<HeaderValue> {
-        let Ok(text) = value.to_str() else { return Some(value) };
+        // A title beside a URL may be in any encoding. Each byte stays a character of its own.
+        let text: String = value.as_bytes().iter().copied().map(char::from).collect();
         let mut new = String::new();
         for word in text.split_inclusive(['<', '>', '"', ' ']) {
             let Some(start) = word.find("http://").or_else(|| word.find("https://")) else {
@@ -185,7 +186,7 @@ impl OwnUrls {
                 Verdict::Misleads => return None,
             }
         }
-        new.parse().ok()
+        HeaderValue::from_bytes(&new.chars().map(|it| it as u8).collect::<Vec<_>>()).ok()
     }
 
     fn judge(&self, url: Written<'_>, caller: &CallerBase) -> Verdict {
@@ -253,7 +254,7 @@ mod tests {
         let request = Request::builder().header("host", "localhost:8080").body(()).unwrap();
         let mut headers = HeaderMap::from_iter([(name.clone(), value.parse().unwrap())]);
         own.relocate(&mut headers, &CallerBase::of(&request))?;
-        Ok(headers.get(name).map(|value| value.to_str().unwrap().to_owned()))
+        Ok(headers.get(name).map(|value| str::from_utf8(value.as_bytes()).unwrap().to_owned()))
     }
 
     #[test]
@@ -278,7 +279,7 @@ mod tests {
 
     #[test]
     fn links_and_challenges_lead_back_or_are_left_out() {
-        let link = |origin| format!(r#"<{origin}/a?page=2>; rel="next", <https://x.example/>"#);
+        let link = |origin| format!(r#"<{origin}/a?page=2>; title="süß", <https://x.example/>"#);
         let (own, callers) = ("http://localhost:9000", "http://localhost:8080");
         assert_eq!(relocated(LINK, &link(own)), Ok(Some(link(callers))));
         assert_eq!(relocated(LINK, &link("http://localhost:4000")), Ok(None));
