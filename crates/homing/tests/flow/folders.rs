@@ -113,7 +113,8 @@ fn a_folder_whose_volume_is_gone_replaces_a_version_only_with_consent() {
     let mut home = Home::new();
     start(&mut home, "trainer", &[]);
     let publish = ["publish", "model", "--file", &at(dir, "state")];
-    sh(dir, "mkdir state/disk; mount -t tmpfs none state/disk; echo 1 > state/disk/shard");
+    sh(dir, "mkdir state/disk; touch state/disk/.gitkeep");
+    sh(dir, "mount -t tmpfs none state/disk; echo 1 > state/disk/shard");
     home.json(&publish);
 
     // A job may empty a volume, or any other directory.
@@ -123,6 +124,7 @@ fn a_folder_whose_volume_is_gone_replaces_a_version_only_with_consent() {
     home.json(&publish);
 
     sh(dir, "umount state/disk");
+    home.json(&["publish", "rest", "--file", &at(dir, "state"), "--exclude", "disk"]);
     let request = json!({"name": "model", "path": at(dir, "state")}).to_string();
     assert_ne!(home.run(&["api", "/v1/content/publish", "--data", &request]).code, 0);
     assert_eq!(home.failure(&publish)["code"], "would_undo");
@@ -131,6 +133,20 @@ fn a_folder_whose_volume_is_gone_replaces_a_version_only_with_consent() {
 
     home.json(&[&publish[..], &["--yes"]].concat());
     home.json(&publish);
+}
+
+#[test]
+fn an_exact_fetch_spares_keys_and_what_is_never_published() {
+    let place = checkpoint();
+    let dir = place.path();
+    let mut home = Home::new();
+    start(&mut home, "trainer", &[]);
+    home.json(&["publish", "model", "--file", &at(dir, "state")]);
+
+    fs::copy(home.path("identity.json"), dir.join("state/sub/own.json")).unwrap();
+    sh(dir, "cd state; mkdir -p repo/.git; touch torn .env repo/.git/HEAD");
+    home.json(&["fetch", "model", "-o", &at(dir, "state"), "--exact"]);
+    sh(dir, "cd state; test ! -e torn; ls sub/own.json .env repo/.git/HEAD");
 }
 
 #[test]

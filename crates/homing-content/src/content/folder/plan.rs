@@ -16,6 +16,7 @@ use std::path::{Path, PathBuf};
 
 use homing_api::documents::FetchRequest;
 use homing_api::words;
+use homing_home::outgoing::{Secrets, at_place, is_often_private};
 use homing_types::ContentId;
 use minicbor::bytes::ByteVec;
 
@@ -34,7 +35,7 @@ pub enum Overwrite {
     Fetched,
     /// Also what is in the way of the version's files.
     Conflicts,
-    /// Everything, so that exactly the version is left.
+    /// Everything but secrets, so that exactly the version is left.
     All,
 }
 
@@ -387,7 +388,23 @@ impl<'a> Plan<'a> {
                 && self.check_unedited(path, found).is_ok()
         };
         (!is_shared && is_as_fetched())
-            || (self.overwrite == Overwrite::All && !ancestors(path).any(is_foreign))
+            || (self.overwrite == Overwrite::All
+                && !ancestors(path).any(is_foreign)
+                && !self.is_private(path, found))
+    }
+
+    /// Returns whether `publish` would leave something out, or refuse it. A version then lacks it for
+    /// that reason alone, and it may be the only copy of a key.
+    fn is_private(&self, path: &ByteVec, found: &Metadata) -> bool {
+        let is_private_place = |part: ByteVec| {
+            let local = inside(self.root, &part);
+            // What the version has under such a name was published on purpose.
+            !self.placed.entries.contains_key(&part)
+                && (is_often_private(&local) || at_place(&local).is_some())
+        };
+        let has_secret = || Secrets::default().in_file_at(&inside(self.root, path));
+        ancestors(path).chain([path.clone()]).any(is_private_place)
+            || (found.is_file() && has_secret().is_ok_and(|secret| secret.is_some()))
     }
 }
 
