@@ -61,7 +61,7 @@ pub struct FetchRequest {
     /// Whether the folder may replace files in that directory that no fetch of it has put there.
     #[serde(default, skip_serializing_if = "Not::not")]
     pub force: bool,
-    /// Whether to leave exactly this version in that directory, and remove every other file.
+    /// Whether to leave exactly this version in that directory, and remove all other files but secrets.
     #[serde(default, skip_serializing_if = "Not::not")]
     pub exact: bool,
 }

@@ -22,7 +22,7 @@ use crate::io::{InboxId, MessageWrite, Subscription};
 enum Term {
     /// While the peer listens.
     Live,
-    /// Until a list for this inbox omits it. Version 0.5.0 has named no inbox.
+    /// Until a list for this inbox omits it. A subscription that 0.5.0 stored names none.
     Kept(Option<InboxId>),
 }
 

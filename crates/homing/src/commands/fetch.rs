@@ -36,7 +36,7 @@ pub(crate) struct FetchArgs {
     /// Also replace files that you have edited, or that no fetch has put there
     #[arg(long, requires = "output")]
     force: bool,
-    /// Leave exactly this version of a folder, and remove every other file in its destination
+    /// Leave exactly this version of a folder, and remove every other file in its destination but secrets
     #[arg(long, requires = "output")]
     exact: bool,
     /// Refuse content larger than this: 500MB, 2GiB, or bytes

@@ -47,7 +47,7 @@ fn the_administrators_commands_change_something_only_once() {
     assert_ne!(second["id"], first["id"]);
     assert!(second["plan"]["changes"].to_string().contains("close"), "{second}");
 
-    // The order of a list is no term.
+    // The order of a list does not matter.
     let may_use = |list| ["fleet", "invite", "shop", "--label", "users", "--may-use", list];
     changes_once(admin, &may_use("web,db"));
     assert_eq!(admin.json(&may_use("db,web"))["changed"], false);
