@@ -1158,7 +1158,8 @@ type FetchRequest struct {
 	FolderTo string `json:"folder_to,omitzero"`
 	// Whether the folder may replace files in that directory that no fetch of it has put there.
 	Force bool `json:"force,omitzero"`
-	// Whether to leave exactly this version in that directory, and remove every other file.
+	// Whether to leave exactly this version in that directory, and remove all other files but
+	// secrets.
 	Exact bool `json:"exact,omitzero"`
 }
 

@@ -1180,7 +1180,7 @@ export interface FetchRequest {
   folder_to?: string | null;
   /** Whether the folder may replace files in that directory that no fetch of it has put there. */
   force?: boolean;
-  /** Whether to leave exactly this version in that directory, and remove every other file. */
+  /** Whether to leave exactly this version in that directory, and remove all other files but secrets. */
   exact?: boolean;
 }
 
