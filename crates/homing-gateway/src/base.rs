@@ -47,7 +47,7 @@ fn moved(value: &HeaderValue, origin: &str, base: &str) -> Option<HeaderValue> {
             new += word;
         }
     }
-    new.parse().ok()
+    HeaderValue::from_bytes(new.as_bytes()).ok()
 }
 
 #[cfg(test)]

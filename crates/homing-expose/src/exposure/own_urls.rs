@@ -252,7 +252,8 @@ mod tests {
     fn relocated(name: HeaderName, value: &str) -> Result<Option<String>, String> {
         let own = OwnUrls { origins: vec!["http://127.0.0.1:9000".into()], base: String::new() };
         let request = Request::builder().header("host", "localhost:8080").body(()).unwrap();
-        let mut headers = HeaderMap::from_iter([(name.clone(), value.parse().unwrap())]);
+        let value = HeaderValue::from_bytes(value.as_bytes()).unwrap();
+        let mut headers = HeaderMap::from_iter([(name.clone(), value)]);
         own.relocate(&mut headers, &CallerBase::of(&request))?;
         Ok(headers.get(name).map(|value| str::from_utf8(value.as_bytes()).unwrap().to_owned()))
     }
