@@ -8,10 +8,11 @@
 use hyper::HeaderMap;
 use hyper::header::{Entry, HeaderName, HeaderValue, LINK, REFRESH, WWW_AUTHENTICATE};
 
+use crate::hop::OPERATION_LOCATION;
 use crate::target::Target;
 
 /// The headers in which a client follows a URL, besides those that `headers::localise` moves.
-const WITH_URLS: [HeaderName; 3] = [LINK, REFRESH, WWW_AUTHENTICATE];
+const WITH_URLS: [HeaderName; 4] = [LINK, OPERATION_LOCATION, REFRESH, WWW_AUTHENTICATE];
 /// The characters around a URL in those headers.
 const DELIMITERS: [char; 4] = ['<', '>', '"', ' '];
 

@@ -34,6 +34,9 @@ pub const IF_HELD: HeaderName = HeaderName::from_static("homing-if-held");
 /// Gives the URL by which the caller knows a service, unless that is `http://` and its `Host`.
 pub const BASE: HeaderName = HeaderName::from_static("homing-base");
 
+/// Where a client polls an operation that takes long.
+pub const OPERATION_LOCATION: HeaderName = HeaderName::from_static("operation-location");
+
 /// Names the run of an MCP server, so that a lost session can be told from one that was ended.
 pub const RUN: HeaderName = HeaderName::from_static("homing-run");
 

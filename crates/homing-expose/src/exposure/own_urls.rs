@@ -16,7 +16,8 @@ use super::headers::{self, ends_segment};
 use super::origin;
 
 /// The headers besides `Location` in which a client follows a URL.
-const WITH_URLS: [HeaderName; 4] = [CONTENT_LOCATION, LINK, REFRESH, WWW_AUTHENTICATE];
+const WITH_URLS: [HeaderName; 5] =
+    [CONTENT_LOCATION, LINK, hop::OPERATION_LOCATION, REFRESH, WWW_AUTHENTICATE];
 /// Domains that each machine resolves to itself or its containers.
 const MACHINE_DOMAINS: [&str; 3] = ["localhost", "docker.internal", "containers.internal"];
 /// Domains that each network resolves for itself.
@@ -284,6 +285,7 @@ mod tests {
         let (own, callers) = ("http://localhost:9000", "http://localhost:8080");
         assert_eq!(relocated(LINK, &link(own)), Ok(Some(link(callers))));
         assert_eq!(relocated(LINK, &link("http://localhost:4000")), Ok(None));
+        assert_eq!(relocated(hop::OPERATION_LOCATION, own), Ok(Some(callers.into())));
         let challenge = |origin| format!(r#"Bearer resource_metadata="{origin}/.well-known/a""#);
         assert_eq!(relocated(WWW_AUTHENTICATE, &challenge(own)), Ok(Some(challenge(callers))));
     }
