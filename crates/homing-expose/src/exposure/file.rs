@@ -82,11 +82,26 @@ impl Entry {
         self.name == other.name && self.target == other.target && self.options == other.options
     }
 
-    /// Takes over what a change leaves alone: the place in the record, and an unstated protocol.
+    /// Takes over what a change leaves alone: the place in the record, an unstated protocol, and
+    /// what the owner has excluded by hand.
     pub(super) fn succeed(&mut self, old: &Self) {
         self.since = old.since;
         let is_same_server = self.target == old.target && !self.options.unlisted;
         self.speaks = self.speaks.or(old.speaks.filter(|_| is_same_server));
+
+        // A boot script repeats its `--expose`, which must not hand out the files that the owner
+        // has excluded since. The service then stays the owner's, so that the next boot keeps them
+        // out too. Test: `a_repeated_flag_keeps_what_was_excluded_by_hand`.
+        let is_flag = self.source == ServiceSource::Flag && !self.is_declared;
+        if !is_flag || old.source != ServiceSource::Saved || self.target != old.target {
+            return;
+        }
+        for pattern in &old.options.exclude {
+            if !pattern.starts_with('!') && !self.options.exclude.contains(pattern) {
+                self.options.exclude.push(pattern.clone());
+                self.source = ServiceSource::Saved;
+            }
+        }
     }
 
     /// Names what differs between two entries. It shows no value, because one may be a secret.

@@ -85,3 +85,30 @@ fn no_agents_home_or_socket_is_exposed() {
     assert_eq!(exposed["withheld"], json!(["\"old\" is an agent's home"]));
     assert!(get(&reader, "all", "/old/inbox/letter").0.contains(" 404 "));
 }
+
+#[test]
+fn a_repeated_flag_keeps_what_was_excluded_by_hand() {
+    let (_relay, _url, reader, owner) = pair();
+    let project = tempfile::tempdir().unwrap();
+    let root = project.path().to_str().unwrap();
+    sh(project.path(), "echo text | tee run.log draft");
+    let status = |path: &str| get(&reader, "site", path).0;
+
+    // What only the flag has excluded is served once the flag says so.
+    let flag = format!("site={root}");
+    owner.json(&["up", "--expose", &format!("{flag} --exclude draft")]);
+    let plan = owner.json(&["up", "--expose", &flag, "--dry-run"]);
+    assert_eq!(plan["gains"], json!(["the callers of site: the files that match draft"]));
+    owner.json(&["up", "--expose", &flag]);
+    assert!(status("/draft").contains(" 200 "));
+
+    owner.json(&["expose", root, "--name", "site", "--replace", "--exclude", "*.log"]);
+    for command in ["up", "restart", "restart"] {
+        owner.json(&[command, "--expose", &flag]);
+        reader.json(&["wait", "online", "agent-b", "--timeout", "30s"]);
+        assert!(status("/run.log").contains(" 404 "), "after {command}");
+    }
+
+    owner.json(&["expose", root, "--name", "site", "--drop", "exclude=*.log"]);
+    assert!(status("/run.log").contains(" 200 "));
+}
