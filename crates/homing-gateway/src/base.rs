@@ -6,13 +6,11 @@
 //! with a URL is moved here. Test: `only_a_request_that_may_be_for_a_card_states_the_base`.
 
 use hyper::HeaderMap;
-use hyper::header::{Entry, HeaderName, HeaderValue, LINK, REFRESH, WWW_AUTHENTICATE};
+use hyper::header::{Entry, HeaderValue};
 
-use crate::hop::OPERATION_LOCATION;
+use crate::hop::WITH_URLS;
 use crate::target::Target;
 
-/// The headers in which a client follows a URL, besides those that `headers::localise` moves.
-const WITH_URLS: [HeaderName; 4] = [LINK, OPERATION_LOCATION, REFRESH, WWW_AUTHENTICATE];
 /// The characters around a URL in those headers.
 const DELIMITERS: [char; 4] = ['<', '>', '"', ' '];
 

@@ -1,8 +1,8 @@
 //! Handles hop-by-hop headers (RFC 9110 §7.6.1) for both the gateway and exposed services.
 
 use hyper::header::{
-    CONNECTION, CONTENT_LENGTH, COOKIE, EXPECT, HOST, HeaderName, HeaderValue, ORIGIN, TE,
-    TRANSFER_ENCODING, UPGRADE,
+    CONNECTION, CONTENT_LENGTH, COOKIE, EXPECT, HOST, HeaderName, HeaderValue, LINK, ORIGIN,
+    REFRESH, TE, TRANSFER_ENCODING, UPGRADE, WWW_AUTHENTICATE,
 };
 use hyper::http::response::Parts;
 use hyper::{HeaderMap, StatusCode, Version};
@@ -36,6 +36,9 @@ pub const BASE: HeaderName = HeaderName::from_static("homing-base");
 
 /// Where a client polls an operation that takes long.
 pub const OPERATION_LOCATION: HeaderName = HeaderName::from_static("operation-location");
+
+/// The headers in which a client follows a URL, besides `Location` and `Content-Location`.
+pub const WITH_URLS: [HeaderName; 4] = [LINK, OPERATION_LOCATION, REFRESH, WWW_AUTHENTICATE];
 
 /// Names the run of an MCP server, so that a lost session can be told from one that was ended.
 pub const RUN: HeaderName = HeaderName::from_static("homing-run");

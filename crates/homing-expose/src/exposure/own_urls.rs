@@ -6,8 +6,7 @@
 //! the service does not reach, it is left out.
 
 use homing_gateway::{ZONE, hop};
-use hyper::header::WWW_AUTHENTICATE;
-use hyper::header::{CONTENT_LOCATION, HeaderName, HeaderValue, LINK, LOCATION, REFRESH};
+use hyper::header::{CONTENT_LOCATION, HeaderValue, LOCATION};
 use hyper::http::uri::Authority;
 use hyper::{HeaderMap, Request};
 use url::Host;
@@ -15,9 +14,6 @@ use url::Host;
 use super::headers::{self, ends_segment};
 use super::origin;
 
-/// The headers besides `Location` in which a client follows a URL.
-const WITH_URLS: [HeaderName; 5] =
-    [CONTENT_LOCATION, LINK, hop::OPERATION_LOCATION, REFRESH, WWW_AUTHENTICATE];
 /// Domains that each machine resolves to itself or its containers.
 const MACHINE_DOMAINS: [&str; 3] = ["localhost", "docker.internal", "containers.internal"];
 /// Domains that each network resolves for itself.
@@ -128,7 +124,7 @@ impl OwnUrls {
     ) -> Result<(), String> {
         self.relocate_redirect(headers, caller)?;
 
-        for name in WITH_URLS {
+        for name in [CONTENT_LOCATION].into_iter().chain(hop::WITH_URLS) {
             if !headers.contains_key(&name) {
                 continue;
             }
@@ -248,6 +244,8 @@ impl CallerBase {
 
 #[cfg(test)]
 mod tests {
+    use hyper::header::{HeaderName, LINK, WWW_AUTHENTICATE};
+
     use super::*;
 
     fn relocated(name: HeaderName, value: &str) -> Result<Option<String>, String> {
