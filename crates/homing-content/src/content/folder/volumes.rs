@@ -42,10 +42,7 @@ pub fn check_volumes(shelves: &Shelves, request: &PublishContent) -> Result<(), 
 
     // A volume that this request excludes is remembered for those that do not.
     let excludes = Excludes::parse(&request.exclude, root)?;
-    let is_excluded = |volume: &&ByteVec| {
-        let mut dirs = Path::new(OsStr::from_bytes(volume)).ancestors();
-        dirs.any(|dir| !dir.is_empty() && excludes.omission(dir).is_some())
-    };
+    let is_excluded = |volume: &&ByteVec| excludes.covers(Path::new(OsStr::from_bytes(volume)));
     mounted.extend(earlier.iter().filter(is_excluded).cloned());
     if mounted == earlier {
         return Ok(());
