@@ -52,9 +52,10 @@ mod views;
 mod witness;
 
 use std::net::IpAddr;
-use std::sync::Arc;
+use std::sync::{Arc, OnceLock};
 
 use axum::Router;
+use axum::body::Bytes;
 use homing_types::NodeId;
 pub use homing_types::rate::Rate;
 use tokio::sync::Semaphore;
@@ -89,7 +90,15 @@ struct Shared {
     requests: Arc<Semaphore>,
     subscribers: Arc<Semaphore>,
     outside: Semaphore,
-    openapi: axum::body::Bytes,
+    /// Rendered when it is first asked for, because `find` makes a registry for each search.
+    openapi: OnceLock<Bytes>,
+}
+
+impl Shared {
+    fn openapi(&self) -> &Bytes {
+        let render = || openapi::document(&operations::operations(), &self.settings.public_url);
+        self.openapi.get_or_init(render)
+    }
 }
 
 type App = Arc<Shared>;
@@ -127,7 +136,7 @@ impl Registry {
             requests: Arc::new(Semaphore::new(settings.requests_max)),
             subscribers: Arc::new(Semaphore::new(settings.subscribers_max)),
             outside: Semaphore::new(FLIGHTS_MAX),
-            openapi: openapi::document(&operations::operations(), &settings.public_url),
+            openapi: OnceLock::new(),
             storage,
             network,
             cards,
@@ -145,6 +154,6 @@ impl Registry {
     /// Returns the OpenAPI 3.1 document.
     #[must_use]
     pub fn openapi(&self) -> &[u8] {
-        &self.shared.openapi
+        self.shared.openapi()
     }
 }

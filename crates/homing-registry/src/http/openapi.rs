@@ -199,7 +199,7 @@ fn reason(status: u16) -> &'static str {
 /// Handles `GET /openapi.json`.
 pub(super) async fn read(State(app): State<App>, _: Params<NoParams>) -> Outcome {
     let fields = [(header::CONTENT_TYPE, "application/json"), (header::CACHE_CONTROL, "no-cache")];
-    Ok((fields, app.openapi.clone()).into_response())
+    Ok((fields, app.openapi().clone()).into_response())
 }
 
 #[cfg(test)]
