@@ -4,7 +4,9 @@
 //! Only then does it wrap its widest cells, and as a last resort each row becomes a block of
 //! labelled lines. No cell is truncated.
 
+use std::borrow::Cow;
 use std::fmt::Display;
+use std::iter::repeat_n;
 
 use super::listed;
 use super::wrap::{columns, phrases, wrap};
@@ -94,17 +96,21 @@ impl Grid {
     }
 
     fn columns_within(&self, limit: Option<usize>) -> Option<String> {
-        let widths = self.widths(limit);
-        if widths != self.widths(None)
-            && let Some(narrowed) = self.narrowed()
-        {
-            return narrowed.columns_within(limit);
+        let mut widths = self.widest(columns, columns);
+        let total = widths.iter().sum::<usize>() + GAP.len() * (widths.len() - 1);
+        let excess = limit.map_or(0, |limit| total.saturating_sub(limit));
+        if excess > 0 {
+            if let Some(narrowed) = self.narrowed() {
+                return narrowed.columns_within(limit);
+            }
+            widths = self.shrunk(widths, excess)?;
         }
-        let widths = widths?;
+
         let indent = " ".repeat(widths[0].min(limit.map_or(usize::MAX, |limit| limit / 8)));
-        let mut text = row_lines(self.headings.iter().copied(), &widths);
+        let mut text = String::new();
+        push_row(&mut text, self.headings.iter().copied(), &widths);
         for row in &self.rows {
-            text.push_str(&row_lines(row.cells.iter().map(String::as_str), &widths));
+            push_row(&mut text, row.cells.iter().map(String::as_str), &widths);
             for note in &row.notes {
                 text.push_str(&wrap(&format!("{indent}{GAP}└ {note}\n"), limit));
             }
@@ -124,19 +130,21 @@ impl Grid {
         Some(table)
     }
 
-    /// Chooses the column widths, or returns `None` if the columns cannot fit.
-    fn widths(&self, limit: Option<usize>) -> Option<Vec<usize>> {
-        let longest_phrase =
-            |text: &str| phrases(text).iter().map(|p| columns(&p.join(" "))).max().unwrap_or(0);
-        let mut widths: Vec<_> = self.headings.iter().map(|text| columns(text)).collect();
-        let mut minimum: Vec<_> = self.headings.iter().map(|text| longest_phrase(text)).collect();
-        for (i, cell) in self.rows.iter().flat_map(|row| row.cells.iter().enumerate()) {
-            widths[i] = widths[i].max(columns(cell));
-            minimum[i] =
-                minimum[i].max(longest_phrase(cell)).max(columns(cell).min(WRAPPED_COLUMNS_MIN));
+    /// Returns the largest measure in each column.
+    fn widest(&self, of_heading: fn(&str) -> usize, of_cell: fn(&str) -> usize) -> Vec<usize> {
+        let mut widths: Vec<_> = self.headings.iter().copied().map(of_heading).collect();
+        for row in &self.rows {
+            for (width, cell) in widths.iter_mut().zip(&row.cells) {
+                *width = of_cell(cell).max(*width);
+            }
         }
-        let total = widths.iter().sum::<usize>() + GAP.len() * (widths.len() - 1);
-        for _ in limit.unwrap_or(total)..total {
+        widths
+    }
+
+    /// Takes `excess` from the columns that can best wrap, or returns `None` if they cannot.
+    fn shrunk(&self, mut widths: Vec<usize>, excess: usize) -> Option<Vec<usize>> {
+        let minimum = self.widest(longest_phrase, narrowest);
+        for _ in 0..excess {
             let loosest = (0..widths.len())
                 .filter(|i| widths[*i] > minimum[*i])
                 .max_by_key(|i| widths[*i] - minimum[*i])?;
@@ -155,19 +163,34 @@ impl Grid {
     }
 }
 
-fn row_lines<'c>(cells: impl Iterator<Item = &'c str>, widths: &[usize]) -> String {
-    let cells: Vec<_> = cells.zip(widths).map(|(cell, width)| cell_lines(cell, *width)).collect();
-    let line = |n: usize| {
-        let parts = cells.iter().map(|lines| lines.get(n).map_or("", String::as_str));
-        let padded: Vec<_> = parts.zip(widths).map(|(part, width)| pad(part, *width)).collect();
-        format!("{}\n", padded.join(GAP).trim_end())
-    };
-    (0..cells.iter().map(Vec::len).max().unwrap_or(0)).map(line).collect()
+/// Returns the least width to which a cell may be wrapped.
+fn narrowest(cell: &str) -> usize {
+    longest_phrase(cell).max(columns(cell).min(WRAPPED_COLUMNS_MIN))
 }
 
-fn cell_lines(cell: &str, width: usize) -> Vec<String> {
+fn longest_phrase(text: &str) -> usize {
+    phrases(text).iter().map(|words| columns(&words.join(" "))).max().unwrap_or(0)
+}
+
+/// Appends the lines of a row.
+fn push_row<'c>(text: &mut String, cells: impl Iterator<Item = &'c str>, widths: &[usize]) {
+    let cells: Vec<_> = cells.zip(widths).map(|(cell, width)| cell_lines(cell, *width)).collect();
+    for number in 0..cells.iter().map(Vec::len).max().unwrap_or(0) {
+        let start = text.len();
+        for (lines, width) in cells.iter().zip(widths) {
+            let part = lines.get(number).map_or("", Cow::as_ref);
+            text.push_str(part);
+            text.extend(repeat_n(' ', width.saturating_sub(columns(part))));
+            text.push_str(GAP);
+        }
+        text.truncate(start + text[start..].trim_end().len());
+        text.push('\n');
+    }
+}
+
+fn cell_lines(cell: &str, width: usize) -> Vec<Cow<'_, str>> {
     if columns(cell) <= width {
-        return vec![cell.to_owned()];
+        return vec![cell.into()];
     }
     let mut lines: Vec<String> = Vec::new();
     for phrase in phrases(cell).iter().map(|words| words.join(" ")) {
@@ -176,7 +199,7 @@ fn cell_lines(cell: &str, width: usize) -> Vec<String> {
             _ => lines.push(phrase),
         }
     }
-    lines
+    lines.into_iter().map(Cow::from).collect()
 }
 
 /// Formats indented `label  value` lines with the values aligned; an empty one is shown as `–`.

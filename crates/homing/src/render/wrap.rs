@@ -22,6 +22,9 @@ const CONTINUATION: &str = " \\";
 
 /// Returns the number of terminal columns that `text` occupies, ignoring colour codes.
 pub(crate) fn columns(text: &str) -> usize {
+    if text.bytes().all(|byte| matches!(byte, b' '..=b'~')) {
+        return text.len();
+    }
     let mut parts = text.split('\x1b');
     let first = parts.next().map_or(0, UnicodeWidthStr::width);
     first + parts.map(|part| part.split_once('m').map_or(part, |p| p.1).width()).sum::<usize>()
