@@ -10,12 +10,16 @@
 //! Delivery is at least once: a message is returned again until its reader acknowledges it.
 //! The API keeps the numbers in a JSON body as they were written; see [`crate::exact_json`].
 
+use homing_types::backoff::Backoff;
 use homing_types::{MessageId, NodeId, Topic};
 use serde::{Deserialize, Serialize};
 
 use crate::peers::PeerSummary;
 use crate::schema::{Schema, described};
 use crate::stamp::Stamp;
+
+/// The pauses of a client that waits for a delivery. A nearby peer confirms within milliseconds.
+pub const DELIVERY_POLL: Backoff = Backoff::from_millis(1, 100);
 
 /// Confirms that a message is stored durably in the outbox.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]

@@ -90,8 +90,6 @@ pub(crate) const SHOWN_BYTES_MAX: usize = 40 * 1_024;
 pub(crate) const SCHEMA_BYTES_MAX: usize = 128 * 1_024;
 /// How long `send_message` waits for the receipt.
 pub(crate) const RECEIPT_WAIT: Duration = Duration::from_secs(3);
-/// How often it looks for it.
-pub(crate) const RECEIPT_POLL: Duration = Duration::from_millis(50);
 /// The longest wait of `read_messages`.
 pub(crate) const INBOX_WAIT_MAX: Duration = Duration::from_secs(300);
 /// The questions of servers that wait for one client. A further one ends the oldest.

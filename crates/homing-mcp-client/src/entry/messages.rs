@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use homing_api::documents::{InboxMessage, SendRequest};
-use homing_api::messages::{DeliveryState, MessageRef};
+use homing_api::messages::{DELIVERY_POLL, DeliveryState, MessageRef};
 use homing_api::{ApiError, Client, Code};
 use homing_types::MessageId;
 use serde::{Deserialize, Serialize};
@@ -12,7 +12,7 @@ use tokio::time::{sleep, timeout};
 
 use super::values::{CallParams, fitting, structured};
 use crate::client::session::RawObject;
-use crate::limits::{INBOX_WAIT_MAX, RECEIPT_POLL, RECEIPT_WAIT};
+use crate::limits::{INBOX_WAIT_MAX, RECEIPT_WAIT};
 
 #[derive(Deserialize)]
 #[serde(deny_unknown_fields)]
@@ -43,12 +43,14 @@ pub(super) async fn send(client: &Client, params: &CallParams<'_>) -> Result<Raw
     let mut latest = (sent.to, DeliveryState::Waiting, None);
     // The message is stored, so an error from here on would only make a model send it twice.
     let watching = async {
+        let mut pause = Duration::ZERO;
         while let Ok(message) = client.outbox_message(sent.id).await {
             latest = (message.to, message.state, message.why);
             if message.state.is_final() {
                 return;
             }
-            sleep(RECEIPT_POLL).await;
+            pause = DELIVERY_POLL.after(pause);
+            sleep(pause).await;
         }
     };
     timeout(RECEIPT_WAIT, watching).await.ok();

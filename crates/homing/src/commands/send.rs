@@ -5,7 +5,7 @@ use std::time::Duration;
 use clap::{Args, Subcommand};
 use homing_api::documents::SendRequest;
 use homing_api::exact_json::ExactJson;
-use homing_api::messages::{DeliveryState, OutboxMessage};
+use homing_api::messages::{DELIVERY_POLL, DeliveryState, OutboxMessage};
 use homing_api::{ApiError, Client, Code, HOMING};
 use homing_types::MessageId;
 use homing_types::time::parse_duration;
@@ -19,8 +19,6 @@ use crate::session::{Session, read_stdin};
 
 /// The maximum body size; larger data must be sent as a file.
 const BODY_BYTES_MAX: usize = 32 * 1_024;
-/// How often `--wait` polls the delivery state.
-const POLL_INTERVAL: Duration = Duration::from_millis(100);
 
 /// Send a message or file to a trusted peer, even if it is offline
 #[derive(Debug, Args)]
@@ -124,6 +122,7 @@ async fn wait_for_delivery(
     let mut progress = Progress::new();
     let mut message = client.outbox_message(id).await?;
     let mut explained = false;
+    let mut pause = Duration::ZERO;
 
     while !message.state.is_final() {
         if message.why.as_deref() == Some("scope_denied")
@@ -135,8 +134,9 @@ async fn wait_for_delivery(
             progress.show(message.fetched_bytes, message.size_bytes);
         }
 
+        pause = DELIVERY_POLL.after(pause);
         let poll = async {
-            tokio::time::sleep(POLL_INTERVAL).await;
+            tokio::time::sleep(pause).await;
             client.outbox_message(id).await
         };
         tokio::select! {
