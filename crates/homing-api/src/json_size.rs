@@ -17,18 +17,19 @@ pub fn has_too_many_values(json: &[u8]) -> bool {
 #[must_use]
 pub fn count_values(json: &[u8]) -> usize {
     let mut count = 1;
-    let mut is_in_string = false;
-    let mut is_escaped = false;
-    for byte in json {
-        match byte {
-            _ if is_escaped => is_escaped = false,
-            b'\\' => is_escaped = is_in_string,
-            b'"' => is_in_string = !is_in_string,
-            b',' | b'[' | b'{' if !is_in_string => count += 1,
-            _ => {}
-        }
+    let mut rest = json;
+    while let Some((byte, after)) = rest.split_first() {
+        count += usize::from(matches!(byte, b',' | b'[' | b'{'));
+        rest = if *byte == b'"' { after_string(after) } else { after };
     }
     count
+}
+
+/// Skips the rest of a string. A quote ends it unless an odd number of backslashes comes before.
+fn after_string(text: &[u8]) -> &[u8] {
+    let backslashes = |at: usize| text[..at].iter().rev().take_while(|it| **it == b'\\').count();
+    let end = memchr::memchr_iter(b'"', text).find(|at| backslashes(*at).is_multiple_of(2));
+    end.map_or_default(|end| &text[end + 1..])
 }
 
 #[cfg(test)]
@@ -37,9 +38,14 @@ mod tests {
 
     #[test]
     fn punctuation_in_strings_is_not_counted() {
-        for (json, count) in
-            [("7", 1), ("[1,[2]]", 4), (r#"{"a,":"[{\",","b":"\\","c":0}"#, 4), ("{}", 2)]
-        {
+        for (json, count) in [
+            ("7", 1),
+            ("[1,[2]]", 4),
+            (r#"{"a,":"[{\",","b":"\\","c":0}"#, 4),
+            ("{}", 2),
+            (r#"["\\\",",1]"#, 3),
+            (r#"["a,"#, 2),
+        ] {
             assert_eq!(count_values(json.as_bytes()), count, "{json}");
         }
     }

@@ -2,6 +2,8 @@
 
 pub mod lexer;
 
+use std::string::FromUtf8Error;
+
 use self::lexer::{Field, Lexer, Token};
 
 /// A decoded event.
@@ -141,7 +143,8 @@ impl SseDecoder {
             overflow(Some(&data));
             overflow(None);
         } else if !data.is_empty() {
-            let data = String::from_utf8_lossy_owned(data);
+            // The strict check is much faster than the lossy one.
+            let data = String::from_utf8(data).unwrap_or_else(FromUtf8Error::into_utf8_lossy);
             self.ready.push_back(SseEvent { event: name, data });
         }
     }

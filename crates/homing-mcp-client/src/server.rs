@@ -20,7 +20,7 @@ use serde_json::value::RawValue;
 use serde_json::{Value, json};
 use tokio::sync::watch;
 
-use crate::client::session::{RawObject, program, raw};
+use crate::client::session::{RawObject, program, raw, text_of};
 pub use crate::entry::values::{CallParams, object, structured};
 use crate::entry::values::{member, part};
 use crate::limits::REQUESTS_MAX;
@@ -140,7 +140,7 @@ impl Dispatcher {
         let messages = progress::stream(|reporter| {
             async move {
                 match result(server, &request, &reporter).await {
-                    Ok(result) => Message::response(&request.id, finish(result, &request).get()),
+                    Ok(result) => Message::response(&request.id, &finish(result, &request)),
                     Err(error) => Message::error_response(&request.id, &error),
                 }
             }
@@ -181,7 +181,7 @@ async fn result(
 }
 
 /// Fits a result to the client's generation of MCP, which need not be that of a peer's server.
-fn finish(mut result: RawObject, request: &Request) -> Box<RawValue> {
+fn finish(mut result: RawObject, request: &Request) -> String {
     if request.is_stateless() {
         result.entry("resultType".to_owned()).or_insert_with(|| raw(&"complete"));
         let method = request.method.as_str();
@@ -189,14 +189,14 @@ fn finish(mut result: RawObject, request: &Request) -> Box<RawValue> {
             result.entry("ttlMs".to_owned()).or_insert_with(|| raw(&0));
             result.entry("cacheScope".to_owned()).or_insert_with(|| raw(&"private"));
         }
-        return raw(&result);
+        return text_of(&result);
     }
     result.remove("resultType");
     if let Some(value) = result.get_mut("structuredContent").filter(|it| !it.get().starts_with('{'))
     {
         *value = raw(&BTreeMap::from([("result", &*value)]));
     }
-    raw(&result)
+    text_of(&result)
 }
 
 /// Builds a JSON-RPC error.

@@ -8,6 +8,7 @@ use std::borrow::Cow;
 use homing_api::json_size::has_too_many_values;
 use homing_api::{ApiError, Code};
 use hyper::header::HeaderName;
+use serde::de::IgnoredAny;
 use serde_json::value::RawValue;
 use serde_json::{Value, json};
 
@@ -234,11 +235,15 @@ impl Frame {
     }
 
     fn of_json(text: &str, message: fn(String) -> Message) -> serde_json::Result<Self> {
-        let is_batch = text.starts_with('[');
-        let items: Vec<&RawValue> =
-            if is_batch { serde_json::from_str(text)? } else { vec![serde_json::from_str(text)?] };
+        // A `RawValue` would check its text twice, and a single message can be large.
+        if !text.starts_with('[') {
+            serde_json::from_str::<IgnoredAny>(text)?;
+            let messages = vec![message(one_line(text.to_owned()))];
+            return Ok(Self { messages, is_batch: false, defect: None });
+        }
 
         // A message takes hundreds of bytes, and 16 MiB have room for eight million of them.
+        let items: Vec<&RawValue> = serde_json::from_str(text)?;
         if items.len() > ENVELOPES_MAX {
             let mut envelopes = Envelopes::default();
             envelopes.push(text.as_bytes());
@@ -247,7 +252,7 @@ impl Frame {
         }
 
         let messages = items.iter().map(|item| message(one_line(item.get().to_owned()))).collect();
-        Ok(Self { messages, is_batch, defect: None })
+        Ok(Self { messages, is_batch: true, defect: None })
     }
 
     /// Returns the messages for the frame's receiver, and those that go back to its sender.

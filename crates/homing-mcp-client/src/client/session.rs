@@ -44,6 +44,11 @@ pub(crate) fn raw(value: &impl serde::Serialize) -> Box<RawValue> {
     to_raw_value(value).expect("JSON values serialise")
 }
 
+/// Works like [`raw`], which would read the text once more.
+pub(crate) fn text_of(value: &impl serde::Serialize) -> String {
+    serde_json::to_string(value).expect("JSON values serialise")
+}
+
 /// Why a request has no result.
 pub(crate) enum Failure {
     /// The server has not acted on it, and needs a new session.
@@ -312,7 +317,7 @@ impl Session {
             params.iter().map(|(key, value)| (key.as_str(), &**value)).collect();
         params.remove("_meta");
         params.extend(meta.as_deref().map(|meta| ("_meta", meta)));
-        Message::request(id, method, raw(&params).get())
+        Message::request(id, method, &text_of(&params))
     }
 }
 

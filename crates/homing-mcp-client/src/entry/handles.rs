@@ -5,6 +5,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use memchr::memmem;
 use serde_json::value::RawValue;
 
 use super::limits::{HANDLE_BYTES_MAX, HANDLES_MAX};
@@ -97,7 +98,9 @@ fn rewrite(object: &mut RawObject, path: &[&str], change: &mut Change<'_>) -> bo
     let Some(value) = object.get_mut(path[0]) else { return false };
     let rest = &path[1..];
     // Most results have no handle, and some are large.
-    if rest.last().is_some_and(|key| !value.get().contains(&format!("\"{key}\""))) {
+    if let Some(key) = rest.last()
+        && memmem::find(value.get().as_bytes(), format!("\"{key}\"").as_bytes()).is_none()
+    {
         return false;
     }
     let Ok(mut items) = serde_json::from_str::<Vec<Box<RawValue>>>(value.get()) else {
