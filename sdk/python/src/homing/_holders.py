@@ -1,10 +1,12 @@
-"""Notices when a name passes to another agent, so that pooled connections can follow it."""
+"""Finds out whom a host name means, and notices when that changes, for pooled connections."""
 
 import dataclasses
+import math
 import time
 
 from . import errors
 from ._api import Api, get
+from ._urls import Route
 
 CACHE_SECONDS = 0.25
 """How long requests may go on reaching the previous holder of a name."""
@@ -17,11 +19,33 @@ class _Holder:
     generation: int = 0
 
 
+async def is_fleet(api: Api, name: str) -> bool:
+    """Returns whether this agent is in a fleet of that name, without asking the network."""
+    fleets = (await api.call(get("/v1/fleets", brief=True)))["fleets"]
+    return any(fleet["name"] == name for fleet in fleets)
+
+
+async def disambiguate(api: Api, where: Route) -> Route:
+    """Reads a host that ends in `A.B` as a member if B is a fleet, as the gateway does."""
+    return where.read(where.fleet is not None and await is_fleet(api, where.fleet))
+
+
 class Holders:
     """The agents that an HTTP client has reached, by the name that it used."""
 
     def __init__(self) -> None:
         self._names: dict[str, _Holder] = {}
+        self._fleets: dict[str, tuple[bool, float]] = {}
+
+    async def disambiguate(self, api: Api, where: Route) -> Route:
+        """Works like `disambiguate`, and keeps its answer as long as that about a holder."""
+        if where.fleet is None:
+            return where
+        is_member, checked = self._fleets.get(where.fleet, (False, -math.inf))
+        if (now := time.monotonic()) - checked > CACHE_SECONDS:
+            is_member = await is_fleet(api, where.fleet)
+            self._fleets[where.fleet] = is_member, now
+        return where.read(is_member)
 
     def note(self, name: str, node_id: str) -> None:
         """Records who answered to a name for the first time."""

@@ -5,7 +5,6 @@ from __future__ import annotations
 
 import asyncio
 import contextlib
-import dataclasses
 import functools
 import importlib
 import weakref
@@ -16,7 +15,6 @@ import httpcore
 import httpx
 
 from . import errors
-from ._api import get
 from ._extras import requiring
 from ._holders import Holders
 from ._operations.base import Operations
@@ -93,15 +91,6 @@ def _raising(on_error: type[Exception], on_timeout: type[Exception]) -> Iterator
     except errors.Error as error:
         # The pool drops `__cause__`, so the error travels as the argument.
         raise (on_timeout if isinstance(error, errors.Timeout) else on_error)(error) from None
-
-
-async def disambiguate(tunnel: Tunnel, where: Route) -> Route:
-    """Reads a host that ends in `A.B` as a member if B is a fleet, as the gateway does."""
-    if where.as_member:
-        fleets = (await tunnel.api.call(get("/v1/fleets", brief=True)))["fleets"]
-        if any(fleet["name"] == where.as_member.peer.rpartition(".")[2] for fleet in fleets):
-            return where.as_member
-    return dataclasses.replace(where, as_member=None)
 
 
 class _NetworkStream(httpcore.AsyncNetworkStream):
@@ -245,7 +234,8 @@ class Transport:
         return self._pools[tunnel]
 
     async def _route(self, request: Any) -> Route:
-        return await disambiguate(self._client._tunnel, self._router(str(request.url)))
+        where = self._router(str(request.url))
+        return await self._holders.disambiguate(self._client._tunnel.api, where)
 
     async def _send(
         self, request: Any, content: AsyncIterable[bytes], where: Route, generation: int

@@ -12,6 +12,7 @@ import httpx
 from . import _http, errors
 from ._client import Client, expect_async
 from ._extras import requiring, requiring_version
+from ._holders import disambiguate
 from ._operations.services import _options, serving
 from ._server import SHUTDOWN_SECONDS, Offer, Server
 from ._tasks import Opening, countdown
@@ -76,7 +77,7 @@ def connect(
         )
 
     async def start() -> A2AClient:
-        agent = await _http.disambiguate(me._tunnel, route(url, "a2a"))
+        agent = await disambiguate(me._tunnel.api, route(url, "a2a"))
         # The SDK would wrap errors such as `PeerOffline`, so connect once without it.
         probe = await me._tunnel.connect(agent.peer, agent.service)
         probe.abort()

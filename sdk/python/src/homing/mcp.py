@@ -8,6 +8,7 @@ from . import _http, errors
 from ._client import Client, expect_async
 from ._extras import requiring, requiring_version
 from ._feed import logger
+from ._holders import disambiguate
 from ._server import SHUTDOWN_SECONDS, Server
 from ._streams import Stream
 from ._tasks import Opening
@@ -64,7 +65,7 @@ async def transport(me: Client, url: str) -> AsyncIterator[Any]:
     was exposed by its port number needs the path. With `tag:TAG` as the peer, the session stays
     with one member. One with an HTTP server moves on when that member stops.
     """
-    where = await _http.disambiguate(expect_async(me)._tunnel, route(url, "mcp"))
+    where = await disambiguate(expect_async(me)._tunnel.api, route(url, "mcp"))
     stream = await me._tunnel.connect(where.peer, where.service, limit=MESSAGE_BYTES_MAX)
     if stream.extra["protocol"] != "http" and where.target == "/":
         async with _stdio(stream) as streams:
