@@ -1,5 +1,6 @@
 //! The operations behind `send`, `outbox`, `recv` and `topic`.
 
+use std::collections::BTreeMap;
 use std::time::Duration;
 
 use data_encoding::HEXLOWER;
@@ -79,7 +80,12 @@ impl Node {
                 None => peer_ref(&peer)?,
             };
             let draft = Draft { kind, body, source, lifetime, tag };
-            self.command(&peer, Command::Send { peer: reference, draft }).await
+            match self.command(&peer, Command::Send { peer: reference.clone(), draft }).await {
+                Err(error) if error.code == Code::LimitReached => {
+                    Err(self.explain_full_outbox(error, reference).await)
+                }
+                outcome => outcome,
+            }
         };
         let service = homing_types::Service::MESSAGE.parse().expect("a valid service name");
         let answer = self
@@ -93,6 +99,32 @@ impl Node {
             self.shared.message_state.sent_to_tag.notify_one();
         }
         Ok(Sent { schema: Schema::new(), id, to: self.summary(peer).await? })
+    }
+
+    /// Says how to make room. Events share a peer's queue, and its user may have forgotten them.
+    async fn explain_full_outbox(&self, error: ApiError, to: PeerRef) -> ApiError {
+        let now = self.now();
+        let largest_topic = self.query(move |agent| {
+            let peer = agent.resolve_locally(now, &to).ok()?;
+            let mut counts = BTreeMap::<&Topic, usize>::new();
+            for (message, _) in agent.outbox().filter(|(message, _)| message.to == peer) {
+                if let Some(topic) = &message.parcel.topic {
+                    *counts.entry(topic).or_default() += 1;
+                }
+            }
+            let (topic, count) = counts.into_iter().max_by_key(|(_, count)| *count)?;
+            Some((peer, topic.clone(), count))
+        });
+
+        let Ok(Some((peer, topic, count))) = largest_topic.await else {
+            return error
+                .why("earlier messages have not been delivered yet")
+                .hint(format!("send it again later, or see what they wait for: {HOMING} outbox"));
+        };
+        let peer = peer.fmt_short();
+        error.why(format!("events of the topic {topic} wait for that peer: {count}")).hint(format!(
+            "let it read them, or end its subscription: {HOMING} topic drop {topic} --subscriber {peer}"
+        ))
     }
 
     /// Returns the body of a message, unless it holds what is a secret to its `audience`.

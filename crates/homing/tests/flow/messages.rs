@@ -304,3 +304,22 @@ fn a_json_body_arrives_digit_for_digit() {
     let ends = [&exact, &exact, r#""text":"t"}"#, r#""json":null}"#];
     assert!(followed.lines().zip(ends).all(|(line, end)| line.ends_with(end)), "{followed}");
 }
+
+#[test]
+fn a_full_outbox_names_the_topic_that_fills_it_and_the_way_out() {
+    let (_relay, url) = relay();
+    let (a, mut b) = friends(&url);
+    b.json(&["api", "/v1/topics/keep", "--data", r#"{"topic":"builds","keep":true}"#]);
+    a.until_json(&["topic", "list"], |list| list["subscribers"][0].is_object());
+    b.kill();
+
+    let large = "x".repeat(32_000);
+    let is_refused = |_| a.run(&["topic", "pub", "builds", &large]).code != 0;
+    assert!((0..200).any(is_refused));
+    let error = a.failure(&["send", "agent-b", &large]);
+    assert_eq!(error["code"], "limit_reached");
+    assert!(error["why"].as_str().unwrap().contains("topic builds"), "{error}");
+
+    a.follow_hint(&error);
+    a.json(&["send", "agent-b", &large]);
+}
