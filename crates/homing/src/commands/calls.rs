@@ -192,7 +192,11 @@ fn table(calls: &[Call]) -> String {
         + widest(&time, "UTC".len(), usize::MAX)
         + widest(&result, "RESULT".len(), usize::MAX);
     // The peer, service and call share what those columns and five gaps leave.
-    let room = output::width().unwrap_or(usize::MAX).saturating_sub(used + 10);
+    let mut room = output::width().unwrap_or(usize::MAX).saturating_sub(used + 10);
+    // If not even the headings fit, each call becomes a block, which has room for whole texts.
+    if room < "PEERSERVICECALL  WHY".len() {
+        room = usize::MAX;
+    }
     let peers = widest(&peer, "PEER".len(), room / 5 * 2);
     let services = widest(&|call: &Call| one_line(&call.service), "SERVICE".len(), room / 4);
     let actions = room.saturating_sub(peers + services).max("CALL".len());

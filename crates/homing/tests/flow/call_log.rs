@@ -60,6 +60,9 @@ fn a_served_call_is_listed_followed_and_provable_even_after_a_crash() {
     let mut narrow = b.command(&["calls", "--service", "payroll"]);
     let narrow = String::from_utf8(narrow.env("COLUMNS", "80").output().unwrap().stdout).unwrap();
     assert_eq!(narrow.lines().count(), 3, "a heading and one row each: {narrow}");
+    let mut blocks = b.command(&["calls", "--service", "payroll"]);
+    let blocks = String::from_utf8(blocks.env("COLUMNS", "40").output().unwrap().stdout).unwrap();
+    assert!(!blocks.contains('…'), "a block has room for whole texts: {blocks}");
     b.start(&["--hostname", "agent-b", "--listen", "127.0.0.1:0", "--relay", &url]);
     assert!(log(&b).lines().any(|line| line.contains(UNCLEAN) && line.contains("WARN")));
     a.until_ok(&["ping", "agent-b", "--count", "1"]);
