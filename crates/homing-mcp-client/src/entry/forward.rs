@@ -17,7 +17,7 @@ use super::directory::{Directory, Route};
 use super::limits::{DEFINITION_WAIT, LIST_REUSE, TASK_PAGES_MAX};
 use super::naming;
 use super::state::Entry;
-use super::values::{member, object, part};
+use super::values::{member, message_of, object, part};
 use crate::client::session::{RawObject, raw};
 use crate::limits::QUESTION_ROUNDS_MAX;
 use crate::lists::is_starting;
@@ -138,9 +138,13 @@ impl Exchange<'_> {
             }
             Ok(result)
         } else {
-            Err(part(done.message.get(), "error").filter(Value::is_object).ok_or_else(|| {
-                ApiError::new(Code::AgentFailed, format!("the result of {server} is malformed"))
-            })?)
+            // A server may cut its message inside an emoji, which `to_value` repairs.
+            let error = message_of(&done.message).to_value()["error"].take();
+            if !error.is_object() {
+                let message = format!("the result of {server} is malformed");
+                return Err(ApiError::new(Code::AgentFailed, message));
+            }
+            Err(error)
         };
         Ok(Reply { member: done.member, response, refusal: done.refusal })
     }

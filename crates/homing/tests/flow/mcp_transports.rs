@@ -456,3 +456,27 @@ fn an_sdk_server_on_a_bare_port_gets_its_headers_and_batches_work() {
         assert_eq!(client.exit_code(), 0);
     }
 }
+
+#[test]
+fn the_entry_passes_on_an_error_that_is_cut_inside_an_emoji() {
+    const SERVER: &str = r#"
+import json, sys
+for request in map(json.loads, sys.stdin):
+    answer = {"result": {"protocolVersion": "2025-06-18", "capabilities": {}, "tools": []}}
+    if request["method"] == "tools/call":
+        answer = {"error": {"code": -32602, "message": "cut \ud83d"}}
+    if "id" in request:
+        print(json.dumps({"jsonrpc": "2.0", "id": request["id"], **answer}), flush=True)
+"#;
+    let (_relay, a, b, _) = pair();
+    b.json(&["mcp", "expose", "--", "python3", "-c", SERVER]);
+    let mut entry = Client::start(&a, &["connect"]);
+    entry.send_handshake();
+    let mut call = request(1, "tools/call");
+    call["params"] =
+        json!({ "name": "call_tool", "arguments": { "server": "agent-b", "tool": "any" } });
+    entry.send(call);
+
+    let response = std::iter::repeat_with(|| entry.receive()).find(|it| it["id"] == 1).unwrap();
+    assert_eq!(response["result"]["structuredContent"]["why"], "cut \u{fffd}", "{response}");
+}
