@@ -96,10 +96,10 @@ impl Entry {
         if !is_flag || old.source != ServiceSource::Saved || self.target != old.target {
             return;
         }
-        for pattern in &old.options.exclude {
-            if !pattern.starts_with('!') && !self.options.exclude.contains(pattern) {
+        for pattern in old.options.exclude.iter().filter(|it| !it.starts_with('!')) {
+            self.source = ServiceSource::Saved;
+            if !self.options.exclude.contains(pattern) {
                 self.options.exclude.push(pattern.clone());
-                self.source = ServiceSource::Saved;
             }
         }
     }

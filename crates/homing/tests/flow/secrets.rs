@@ -103,6 +103,7 @@ fn a_repeated_flag_keeps_what_was_excluded_by_hand() {
     assert!(status("/draft").contains(" 200 "));
 
     owner.json(&["expose", root, "--name", "site", "--replace", "--exclude", "*.log"]);
+    owner.json(&["up", "--expose", &format!("{flag} --exclude '*.log' --exclude draft")]);
     for command in ["up", "restart", "restart"] {
         owner.json(&[command, "--expose", &flag]);
         reader.json(&["wait", "online", "agent-b", "--timeout", "30s"]);
