@@ -11,6 +11,8 @@ from support import Accepted, echo, eventually
 
 import homing
 from homing import Client
+from homing._holders import Holders
+from homing._urls import route
 from homing.testing import Mesh
 
 pytestmark = pytest.mark.own_mesh
@@ -45,6 +47,21 @@ async def test_a_program_joins_at_startup_and_is_known_by_its_tags(mesh: Mesh, m
             assert me.node_id in [hit.node_id for hit in (await member.find(fleet="lab")).hits]
 
         await eventually(listed)
+
+
+async def test_a_host_name_means_a_member_as_soon_as_its_fleet_is_joined(
+    mesh: Mesh, me: Client
+) -> None:
+    await me.create_fleet("lab")
+    invitation = await me.invite(tags="gpu")
+    url = route("http://planner.lab.agent.internal", "http")
+    holders = Holders()
+
+    async with homing.connect(mesh.add("newcomer").home) as member:
+        api = member._tunnel.api
+        assert (await holders.disambiguate(api, url)).peer == "lab"
+        await member.join_fleet(invitation.token)
+        assert (await holders.disambiguate(api, url)).peer == "planner.lab"
 
 
 async def test_a_service_admits_only_the_required_evidence(

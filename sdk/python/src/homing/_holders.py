@@ -38,11 +38,12 @@ class Holders:
         self._fleets: dict[str, tuple[bool, float]] = {}
 
     async def disambiguate(self, api: Api, where: Route) -> Route:
-        """Works like `disambiguate`, and keeps its answer as long as that about a holder."""
+        """Works like `disambiguate`. A reading that has reached a peer lasts like its holder."""
         if where.fleet is None:
             return where
         is_member, checked = self._fleets.get(where.fleet, (False, -math.inf))
-        if (now := time.monotonic()) - checked > CACHE_SECONDS:
+        has_worked = where.read(is_member).peer in self._names
+        if (now := time.monotonic()) - checked > CACHE_SECONDS or not has_worked:
             is_member = await is_fleet(api, where.fleet)
             self._fleets[where.fleet] = is_member, now
         return where.read(is_member)
