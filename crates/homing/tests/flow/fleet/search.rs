@@ -231,6 +231,11 @@ fn a_registry_knows_names_and_services_and_is_asked_after_a_move() {
     let moved = registry.home.with_same_key();
     registry.home.kill();
     let registry = Registry::start(moved, &registry_token, &[]);
+    // Until the relay lists the moved registry, the asker would fetch the card itself, and keep it.
+    asker.until_json(&["find", "contracts", "--service", "unoffered"], |found| {
+        let mut asked = found["asked"].as_array().unwrap().iter();
+        asked.any(|it| it["peer"] == registry.home.node_id() && it["state"] == "answered")
+    });
     let found = until_found(&asker, &["contracts", "--service", "mcp"], &[&first]);
     assert_eq!(found["hits"][0]["origin"], registry.home.node_id());
 
