@@ -5,6 +5,7 @@ use std::sync::Arc;
 
 use rustls::client::danger::ServerCertVerifier;
 use rustls::crypto::CryptoProvider;
+use rustls::crypto::ring::kx_group;
 use rustls::pki_types::ServerName;
 use rustls::server::ResolvesServerCert;
 use rustls::{ClientConfig, ServerConfig};
@@ -17,7 +18,18 @@ use crate::Stream;
 #[must_use]
 #[expect(deprecated, reason = "it has no post-quantum key exchange, but iroh is built on ring too")]
 pub fn provider() -> CryptoProvider {
-    rustls::crypto::ring::default_provider()
+    let kx_groups = vec![kx_group::X25519, kx_group::SECP256R1, kx_group::SECP384R1];
+    CryptoProvider { kx_groups, ..rustls::crypto::ring::default_provider() }
+}
+
+/// Returns the algorithms of an end that accepts connections.
+///
+/// A rustls server picks P-384 whenever both ends support it, in whatever order they list it. ring
+/// computes that in portable code, which took over a third of the time of a relay that was admitting
+/// a crowd. Test: `a_handshake_uses_the_fast_curves_and_needs_no_retry`.
+#[must_use]
+pub fn server_provider() -> CryptoProvider {
+    CryptoProvider { kx_groups: vec![kx_group::X25519, kx_group::SECP256R1], ..provider() }
 }
 
 /// Builds a client configuration that trusts `verifier` and offers `protocols` through ALPN.
@@ -36,7 +48,7 @@ pub fn client_config(verifier: Arc<dyn ServerCertVerifier>, protocols: &[&[u8]])
 /// Builds a server configuration that presents the certificate from `resolver`.
 #[must_use]
 pub fn server_config(resolver: impl ResolvesServerCert + 'static) -> Arc<ServerConfig> {
-    let config = ServerConfig::builder_with_provider(Arc::new(provider()))
+    let config = ServerConfig::builder_with_provider(Arc::new(server_provider()))
         .with_safe_default_protocol_versions()
         .expect("ring supports the default protocol versions")
         .with_no_client_auth()

@@ -13,6 +13,7 @@ use homing_http::tls::server_config;
 use homing_os::clock::wall;
 use homing_types::{Wall, text};
 use parking_lot::Mutex;
+use rcgen::{CertificateParams, KeyPair, PKCS_ECDSA_P256_SHA256};
 use rustls::pki_types::pem::PemObject;
 use rustls::pki_types::{CertificateDer, PrivateKeyDer};
 use rustls::server::{ClientHello, ResolvesServerCert};
@@ -157,9 +158,13 @@ pub(crate) fn read_pem(path: &Path) -> Result<String, RelayError> {
 
 /// Generates a certificate and writes it atomically.
 fn make(path: &Path) -> Result<(), RelayError> {
-    let hosts = vec![homing_transport::SELF_MADE_NAME.to_owned()];
-    let made = rcgen::generate_simple_self_signed(hosts).map_err(|e| refused(path, e))?;
-    let text = made.cert.pem() + &made.signing_key.serialize_pem();
+    // The relay signs for each connection, and rcgen's default, P-384, is many times slower.
+    let key = KeyPair::generate_for(&PKCS_ECDSA_P256_SHA256).map_err(|e| refused(path, e))?;
+    let certificate = CertificateParams::new([homing_transport::SELF_MADE_NAME.to_owned()])
+        .and_then(|params| params.self_signed(&key))
+        .map_err(|e| refused(path, e))?;
+
+    let text = certificate.pem() + &key.serialize_pem();
     let draft = path.with_extension("pem.new");
     let written = fs::OpenOptions::new()
         .write(true)
@@ -209,6 +214,31 @@ mod tests {
         assert_eq!(first, second);
         assert!(check(&tls, first).is_ok());
         assert_matches!(check(&tls, Some([0; 32])), Err(RelayError::Pin));
+    }
+
+    #[test]
+    fn a_handshake_uses_the_fast_curves_and_needs_no_retry() {
+        let dir = tempfile::tempdir().unwrap();
+        let tls = RelayTls::SelfMade { dir: dir.path().to_owned() };
+        let config = Certificate::load(&tls).unwrap().unwrap().config;
+        let key = &self_made(&dir.path().join(CERTIFICATE_FILE)).unwrap().key;
+        assert!(key.choose_scheme(&[rustls::SignatureScheme::ECDSA_NISTP256_SHA256]).is_some());
+
+        let client =
+            rustls::ClientConfig::builder_with_provider(homing_http::tls::provider().into())
+                .with_safe_default_protocol_versions()
+                .unwrap()
+                .with_root_certificates(rustls::RootCertStore::empty())
+                .with_no_client_auth();
+        let name = "relay".try_into().unwrap();
+        let mut hello = Vec::new();
+        rustls::ClientConnection::new(client.into(), name).unwrap().write_tls(&mut hello).unwrap();
+
+        let mut server = rustls::ServerConnection::new(config).unwrap();
+        server.read_tls(&mut &hello[..]).unwrap();
+        server.process_new_packets().unwrap();
+        let group = server.negotiated_key_exchange_group().map(|group| group.name());
+        assert_eq!(group, Some(rustls::NamedGroup::X25519));
     }
 
     #[test]

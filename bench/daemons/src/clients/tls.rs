@@ -5,8 +5,8 @@
 use std::sync::Arc;
 
 use anyhow::{Context, Result};
+use homing_http::tls::server_provider;
 use iroh::SecretKey;
-use iroh_relay::tls::default_provider;
 use rustls::client::danger::{HandshakeSignatureValid, ServerCertVerified, ServerCertVerifier};
 use rustls::client::{AlwaysResolvesClientRawPublicKeys, Resumption, WantsClientCert};
 use rustls::crypto::ring;
@@ -39,7 +39,7 @@ pub fn for_link(key: &SecretKey) -> Result<ClientConfig> {
 }
 
 fn builder(verifier: Trusting) -> Result<ConfigBuilder<ClientConfig, WantsClientCert>> {
-    Ok(ClientConfig::builder_with_provider(default_provider())
+    Ok(ClientConfig::builder_with_provider(server_provider().into())
         .with_protocol_versions(&[&rustls::version::TLS13])?
         .dangerous()
         .with_custom_certificate_verifier(Arc::new(verifier)))
@@ -81,7 +81,7 @@ impl ServerCertVerifier for Trusting {
     }
 
     fn supported_verify_schemes(&self) -> Vec<SignatureScheme> {
-        default_provider().signature_verification_algorithms.supported_schemes()
+        server_provider().signature_verification_algorithms.supported_schemes()
     }
 
     fn requires_raw_public_keys(&self) -> bool {
