@@ -218,8 +218,7 @@ impl Client {
         }
     }
 
-    /// Boxed, so that hyper's connection is compiled here and not in the unoptimised command line,
-    /// where it would delay every stream of `homing listen`.
+    /// Boxed, so that hyper's connection is compiled once, in this crate, which is optimised for speed.
     #[async_recursion::async_recursion(Sync)]
     async fn connect_daemon(&self) -> Result<SendRequest<Full<Bytes>>, ApiError> {
         let stream =
