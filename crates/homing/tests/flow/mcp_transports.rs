@@ -2,7 +2,7 @@
 
 use std::io::{BufRead, BufReader, Read, Write};
 use std::net::{TcpListener, TcpStream};
-use std::process::Stdio;
+use std::process::{Command, Stdio};
 use std::sync::mpsc::{Receiver, channel};
 
 use homing_testing::{WAIT_LIMIT, until};
@@ -25,7 +25,10 @@ pub(super) struct Client {
 
 impl Client {
     pub(super) fn start(home: &Home, args: &[&str]) -> Self {
-        let mut command = home.command(&[&["mcp", "--timeout", "30s"], args].concat());
+        Self::of(home.command(&[&["mcp", "--timeout", "30s"], args].concat()))
+    }
+
+    fn of(mut command: Command) -> Self {
         let mut process =
             Running(command.stdin(Stdio::piped()).stdout(Stdio::piped()).spawn().unwrap());
         let (stdout, (sender, lines)) =
@@ -469,8 +472,8 @@ for request in map(json.loads, sys.stdin):
         print(json.dumps({"jsonrpc": "2.0", "id": request["id"], **answer}), flush=True)
 "#;
     let (_relay, a, b, _) = pair();
-    b.json(&["mcp", "expose", "--", "python3", "-c", SERVER]);
-    let mut entry = Client::start(&a, &["connect"]);
+    assert_eq!(b.run(&["mcp", "expose", "--", "python3", "-c", SERVER]).code, 0);
+    let mut entry = Client::of(a.command(&["mcp", "connect"]));
     entry.send_handshake();
     let mut call = request(1, "tools/call");
     call["params"] =
