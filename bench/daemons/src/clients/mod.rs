@@ -24,8 +24,10 @@ use nix::sys::resource::{Resource, getrlimit, setrlimit};
 use self::member::Member;
 use self::relay::Connector;
 
-/// The time between two clients' starts.
-const JOIN_PAUSE: Duration = Duration::from_millis(12);
+/// How many clients may be without a link before the next one starts. At a fixed pace, a slow machine
+/// falls behind, and then measures how clients time out instead of what a relay can hold.
+const JOINING_MAX: usize = 32;
+const JOIN_POLL: Duration = Duration::from_millis(10);
 
 /// What all clients share.
 struct Crowd {
@@ -53,17 +55,22 @@ pub fn run(args: &[String]) -> Result<bool> {
         failed_connects: AtomicUsize::new(0),
         lost_links: AtomicUsize::new(0),
     });
-    for number in 0..count {
-        let crowd = crowd.clone();
-        runtime.spawn(async move {
-            tokio::time::sleep(JOIN_PAUSE * number).await;
-            Member::new(crowd, number).run().await;
-        });
-    }
+    runtime.spawn(start(crowd.clone(), count));
+
     for line in std::io::stdin().lines() {
         line?;
         let counters = [&crowd.linked, &crowd.failed_connects, &crowd.lost_links];
         println!("{:?}", counters.map(|counter| counter.load(Relaxed)));
     }
     Ok(true)
+}
+
+/// Starts the clients as fast as the relay links them.
+async fn start(crowd: Arc<Crowd>, count: u32) {
+    for number in 0..count {
+        while crowd.linked.load(Relaxed) + JOINING_MAX <= number as usize {
+            tokio::time::sleep(JOIN_POLL).await;
+        }
+        tokio::spawn(Member::new(crowd.clone(), number).run());
+    }
 }

@@ -15,8 +15,8 @@ use super::script::Script;
 use super::usage::{Meter, Metrics, Usage, private_mb};
 
 const RESTART_GAP: Duration = Duration::from_secs(2);
-/// The time after which the clients that have no link count as lost.
-const LINK_WAIT: Duration = Duration::from_secs(180);
+/// The time without progress after which the clients that have no link count as lost.
+const STALL: Duration = Duration::from_secs(60);
 const POLL: Duration = Duration::from_millis(500);
 const PROGRESS_PERIOD: Duration = Duration::from_secs(10);
 
@@ -105,15 +105,21 @@ impl Clients {
         Ok(Tally { linked, failed_connects, lost_links })
     }
 
-    /// Waits until all are linked or [`LINK_WAIT`] has passed.
+    /// Waits until all are linked, or their number has not grown for [`STALL`].
     fn until_linked(&mut self, results: &Results) -> Result<Tally> {
-        let began = Instant::now();
-        let mut shown = began;
+        let mut shown = Instant::now();
+        let mut grew = Instant::now();
+        let mut most = 0;
         loop {
             sleep(POLL);
             let tally = self.tally()?;
-            if tally.linked == self.size || began.elapsed() > LINK_WAIT {
+            if tally.linked == self.size || grew.elapsed() > STALL {
                 return Ok(tally);
+            }
+
+            if tally.linked > most {
+                most = tally.linked;
+                grew = Instant::now();
             }
             if shown.elapsed() >= PROGRESS_PERIOD {
                 results.progress(&format!("{} of {} clients are linked", tally.linked, self.size));
