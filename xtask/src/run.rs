@@ -37,7 +37,8 @@ pub fn binary(root: &Path, profile: &str) -> Result<PathBuf> {
         return Ok(std::path::absolute(path)?);
     }
     let name = if profile == "debug" { "dev" } else { profile };
-    cargo(root, &["build", "-p", "homing", "--profile", name]).text()?;
+    // With `--package`, the dependencies would get other features than for the tests and benchmarks.
+    cargo(root, &["build", "--bin", "homing", "--profile", name]).text()?;
     Ok(root.join(target_dir(root)).join(profile).join("homing"))
 }
 
