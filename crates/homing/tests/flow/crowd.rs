@@ -172,7 +172,7 @@ fn hold_requests(count: usize, together: usize, host_files: Option<usize>) {
         stream
     };
     let open: Vec<_> = (0..count).map(send).collect();
-    // A debug build computes for half a minute, so one limit for all would measure the machine.
+    // One limit for all requests would measure the machine.
     for n in 0..together {
         assert!(arrivals.recv_timeout(WAIT_LIMIT).is_ok(), "only {n} requests have arrived");
     }
