@@ -106,14 +106,13 @@ impl Node {
         let now = self.now();
         let largest_topic = self.query(move |agent| {
             let peer = agent.resolve_locally(now, &to).ok()?;
-            let mut counts = BTreeMap::<&Topic, usize>::new();
+            // Messages have no topic, so there is none to blame if they are the most.
+            let mut counts = BTreeMap::<Option<&Topic>, usize>::new();
             for (message, _) in agent.outbox().filter(|(message, _)| message.to == peer) {
-                if let Some(topic) = &message.parcel.topic {
-                    *counts.entry(topic).or_default() += 1;
-                }
+                *counts.entry(message.parcel.topic.as_ref()).or_default() += 1;
             }
             let (topic, count) = counts.into_iter().max_by_key(|(_, count)| *count)?;
-            Some((peer, topic.clone(), count))
+            Some((peer, topic?.clone(), count))
         });
 
         let Ok(Some((peer, topic, count))) = largest_topic.await else {
@@ -121,10 +120,12 @@ impl Node {
                 .why("earlier messages have not been delivered yet")
                 .hint(format!("send it again later, or see what they wait for: {HOMING} outbox"));
         };
-        let peer = peer.fmt_short();
-        error.why(format!("events of the topic {topic} wait for that peer: {count}")).hint(format!(
-            "let it read them, or end its subscription: {HOMING} topic drop {topic} --subscriber {peer}"
-        ))
+        error
+            .why(format!(
+                "events of the topic {topic} wait for that peer: {count}; ending its subscription \
+                 frees their room once it is online"
+            ))
+            .hint(subscriber_hint(&topic, peer))
     }
 
     /// Returns the body of a message, unless it holds what is a secret to its `audience`.
@@ -340,10 +341,9 @@ impl Node {
              event: {}",
             publication.queued
         );
-        Err(ApiError::new(Code::LimitReached, message).why(why).hint(format!(
-            "let it read its events, or end its subscription: {HOMING} topic drop {topic} --subscriber {}",
-            first.fmt_short()
-        )))
+        Err(ApiError::new(Code::LimitReached, message)
+            .why(why)
+            .hint(subscriber_hint(&topic, *first)))
     }
 
     /// Starts or ends a persistent subscription.
@@ -418,6 +418,12 @@ impl Node {
         self.shared.agent.ask_fleets(&peer_ref(text)?).await?;
         self.identify(text).await.map(Some)
     }
+}
+
+/// Says what to do about a subscriber whose events fill its queue.
+fn subscriber_hint(topic: &Topic, peer: NodeId) -> String {
+    let drop = format!("{HOMING} topic drop {topic} --subscriber {}", peer.fmt_short());
+    format!("let it read its events, or end its subscription: {drop}")
 }
 
 fn kind_of(kind: MessageKind) -> BodyKind {
