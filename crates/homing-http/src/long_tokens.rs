@@ -36,7 +36,7 @@ thread_local! {
 pub fn provider() -> Arc<CryptoProvider> {
     // rustls wants suites that live for ever, so they are made once.
     static PROVIDER: LazyLock<Arc<CryptoProvider>> = LazyLock::new(|| {
-        let mut provider = crate::tls::server_provider();
+        let mut provider = crate::tls::fast_provider();
         for suite in &mut provider.cipher_suites {
             if suite.suite() == CipherSuite::TLS13_AES_128_GCM_SHA256 {
                 *suite = wrap(*suite, GuardedAlgorithm).unwrap_or(*suite);

@@ -22,13 +22,13 @@ pub fn provider() -> CryptoProvider {
     CryptoProvider { kx_groups, ..rustls::crypto::ring::default_provider() }
 }
 
-/// Returns the algorithms of an end that accepts connections.
+/// Returns the algorithms without the curve P-384, for servers and for both ends of a link.
 ///
 /// A rustls server picks P-384 whenever both ends support it, in whatever order they list it. ring
 /// computes that in portable code, which took over a third of the time of a relay that was admitting
 /// a crowd. Test: `a_handshake_uses_the_fast_curves_and_needs_no_retry`.
 #[must_use]
-pub fn server_provider() -> CryptoProvider {
+pub fn fast_provider() -> CryptoProvider {
     CryptoProvider { kx_groups: vec![kx_group::X25519, kx_group::SECP256R1], ..provider() }
 }
 
@@ -48,7 +48,7 @@ pub fn client_config(verifier: Arc<dyn ServerCertVerifier>, protocols: &[&[u8]])
 /// Builds a server configuration that presents the certificate from `resolver`.
 #[must_use]
 pub fn server_config(resolver: impl ResolvesServerCert + 'static) -> Arc<ServerConfig> {
-    let config = ServerConfig::builder_with_provider(Arc::new(server_provider()))
+    let config = ServerConfig::builder_with_provider(Arc::new(fast_provider()))
         .with_safe_default_protocol_versions()
         .expect("ring supports the default protocol versions")
         .with_no_client_auth()

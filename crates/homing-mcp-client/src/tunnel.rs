@@ -1,6 +1,8 @@
 //! An HTTP client for peers' services, through the local API.
 //!
 //! Each request opens its own stream, which takes one round trip. Dropping the response cancels it.
+//! A kept stream would be cheaper, but a request that is written to one whose host has just died may
+//! have run. One that cannot open its stream certainly has not, and so can go to a successor.
 
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;

@@ -5,7 +5,7 @@
 use std::sync::Arc;
 
 use anyhow::{Context, Result};
-use homing_http::tls::server_provider;
+use homing_http::tls::fast_provider;
 use iroh::SecretKey;
 use rustls::client::danger::{HandshakeSignatureValid, ServerCertVerified, ServerCertVerifier};
 use rustls::client::{AlwaysResolvesClientRawPublicKeys, Resumption, WantsClientCert};
@@ -39,7 +39,7 @@ pub fn for_link(key: &SecretKey) -> Result<ClientConfig> {
 }
 
 fn builder(verifier: Trusting) -> Result<ConfigBuilder<ClientConfig, WantsClientCert>> {
-    Ok(ClientConfig::builder_with_provider(server_provider().into())
+    Ok(ClientConfig::builder_with_provider(fast_provider().into())
         .with_protocol_versions(&[&rustls::version::TLS13])?
         .dangerous()
         .with_custom_certificate_verifier(Arc::new(verifier)))
@@ -81,7 +81,7 @@ impl ServerCertVerifier for Trusting {
     }
 
     fn supported_verify_schemes(&self) -> Vec<SignatureScheme> {
-        server_provider().signature_verification_algorithms.supported_schemes()
+        fast_provider().signature_verification_algorithms.supported_schemes()
     }
 
     fn requires_raw_public_keys(&self) -> bool {

@@ -185,6 +185,9 @@ fn warn_of_dropped(session: &Session, list: &CallList) {
 
 /// Renders one row for each call. A terminal gets the columns that fit, with long texts cut.
 fn table(calls: &[Call]) -> String {
+    /// What PEER, SERVICE and CALL need for their headings, and WHY with its gap.
+    const HEADINGS_WIDTH: usize = 20;
+
     let widest = |cell: &dyn Fn(&Call) -> String, least: usize, most: usize| {
         calls.iter().map(|call| columns(&cell(call))).max().unwrap_or(0).min(most).max(least)
     };
@@ -194,7 +197,7 @@ fn table(calls: &[Call]) -> String {
     // The peer, service and call share what those columns and five gaps leave.
     let mut room = output::width().unwrap_or(usize::MAX).saturating_sub(used + 10);
     // If not even the headings fit, each call becomes a block, which has room for whole texts.
-    if room < "PEERSERVICECALL  WHY".len() {
+    if room < HEADINGS_WIDTH {
         room = usize::MAX;
     }
     let peers = widest(&peer, "PEER".len(), room / 5 * 2);
