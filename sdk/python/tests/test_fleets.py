@@ -59,9 +59,9 @@ async def test_a_host_name_means_a_member_as_soon_as_its_fleet_is_joined(
 
     async with homing.connect(mesh.add("newcomer").home) as member:
         api = member._tunnel.api
-        assert (await holders.disambiguate(api, url)).peer == "lab"
+        assert (await holders.route(api, url)).peer == "lab"
         await member.join_fleet(invitation.token)
-        assert (await holders.disambiguate(api, url)).peer == "planner.lab"
+        assert (await holders.route(api, url)).peer == "planner.lab"
 
 
 async def test_a_service_admits_only_the_required_evidence(

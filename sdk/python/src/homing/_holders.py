@@ -19,15 +19,13 @@ class _Holder:
     generation: int = 0
 
 
-async def is_fleet(api: Api, name: str) -> bool:
-    """Returns whether this agent is in a fleet of that name, without asking the network."""
-    fleets = (await api.call(get("/v1/fleets", brief=True)))["fleets"]
-    return any(fleet["name"] == name for fleet in fleets)
-
-
 async def disambiguate(api: Api, where: Route) -> Route:
     """Reads a host that ends in `A.B` as a member if B is a fleet, as the gateway does."""
-    return where.read(where.fleet is not None and await is_fleet(api, where.fleet))
+    if where.as_member:
+        fleets = (await api.call(get("/v1/fleets", brief=True)))["fleets"]
+        if any(fleet["name"] == where.as_member.peer.rpartition(".")[2] for fleet in fleets):
+            return where.as_member
+    return dataclasses.replace(where, as_member=None)
 
 
 class Holders:
@@ -35,18 +33,21 @@ class Holders:
 
     def __init__(self) -> None:
         self._names: dict[str, _Holder] = {}
-        self._fleets: dict[str, tuple[bool, float]] = {}
+        # The peer that each ambiguous host has meant, and when that was asked.
+        self._readings: dict[str, tuple[str, float]] = {}
 
-    async def disambiguate(self, api: Api, where: Route) -> Route:
-        """Works like `disambiguate`. A reading that has reached a peer lasts like its holder."""
-        if where.fleet is None:
+    async def route(self, api: Api, where: Route) -> Route:
+        """Disambiguates a host. A reading that has reached its peer lasts like a holder."""
+        if not where.as_member:
             return where
-        is_member, checked = self._fleets.get(where.fleet, (False, -math.inf))
-        has_worked = where.read(is_member).peer in self._names
-        if (now := time.monotonic()) - checked > CACHE_SECONDS or not has_worked:
-            is_member = await is_fleet(api, where.fleet)
-            self._fleets[where.fleet] = is_member, now
-        return where.read(is_member)
+
+        peer, asked = self._readings.get(where.host, ("", -math.inf))
+        if peer in self._names and time.monotonic() - asked <= CACHE_SECONDS:
+            return where.as_member if peer == where.as_member.peer else where
+
+        meant = await disambiguate(api, where)
+        self._readings[where.host] = meant.peer, time.monotonic()
+        return meant
 
     def note(self, name: str, node_id: str) -> None:
         """Records who answered to a name for the first time."""

@@ -235,7 +235,7 @@ class Transport:
 
     async def _route(self, request: Any) -> Route:
         where = self._router(str(request.url))
-        return await self._holders.disambiguate(self._client._tunnel.api, where)
+        return await self._holders.route(self._client._tunnel.api, where)
 
     async def _send(
         self, request: Any, content: AsyncIterable[bytes], where: Route, generation: int

@@ -1,7 +1,7 @@
 """Maps URLs to peers and services. Host names follow docs/reference/gateway.md."""
 
 import re
-from dataclasses import dataclass, replace
+from dataclasses import dataclass
 from urllib.parse import urljoin, urlsplit
 
 from .errors import Usage
@@ -23,17 +23,6 @@ class Route:
     base: str
     as_member: Route | None = None
     """For a host that ends in `A.B`, the route that applies instead if B is a fleet."""
-
-    @property
-    def fleet(self) -> str | None:
-        """The part of the host that may name a fleet."""
-        return self.as_member.peer.rpartition(".")[2] if self.as_member else None
-
-    def read(self, is_fleet: bool) -> Route:
-        """Returns the route that applies, given whether `fleet` does name one."""
-        if is_fleet and self.as_member:
-            return self.as_member
-        return replace(self, as_member=None)
 
     @property
     def is_tag(self) -> bool:
