@@ -37,7 +37,15 @@ impl Context<'_, Connections> {
             return false;
         }
 
-        let loopback = locality::loopback_for(self, peer, Some(record.instance), &record.direct);
+        // A record that repeats the stored addresses is no sign that a peer has left this host, even
+        // if the host has changed its own addresses since.
+        let stored = book.all(peer);
+        let mut loopback =
+            locality::loopback_for(self, peer, Some(record.instance), &record.direct);
+        if record.direct.iter().all(|address| stored.contains(address)) {
+            loopback = loopback.or(locality::loopback_of(self, peer));
+        }
+
         self.change_addresses(peer, |book| book.announce(peer, &record.direct, None, loopback));
         true
     }

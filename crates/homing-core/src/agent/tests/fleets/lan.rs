@@ -68,6 +68,26 @@ fn only_a_silent_peer_nearby_is_asked_for_and_ever_more_rarely() {
 }
 
 #[test]
+fn a_record_that_repeats_the_stored_addresses_leaves_a_peer_on_this_host() {
+    let mut world = World::friends();
+    let record = Box::new(world.agent(2).own_record().unwrap().clone());
+    world.kill(1);
+    world.kill(2);
+
+    // The host had the peer's address until now, and had not saved its latest record.
+    let last = (id(2), vec![addr(2), ([127, 0, 0, 1], addr(2).port()).into()]);
+    let disk = world.disks.get_mut(&1).unwrap();
+    disk.records.clear();
+    disk.last_addresses = vec![last.clone()];
+    world.start(1, on_lan(1, 2));
+    world.begin(1, Command::Lead(LeadCommand::Ticket { record, direct: vec![addr(2)] }));
+
+    world.run_for(secs(60));
+    assert!(world.disks[&1].last_addresses.contains(&last));
+    assert!(notes_of(&world, 1).is_empty());
+}
+
+#[test]
 fn a_question_is_answered_once_and_leads_to_a_link() {
     let mut world = parted("192.168.1.7:1");
     world.issue(1, false);
