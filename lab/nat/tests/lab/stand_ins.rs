@@ -8,6 +8,7 @@ use homing_nat_lab::nat::Nat::PortRestricted;
 use homing_nat_lab::topology::Router;
 use homing_testing::daemon::MULTICAST_DNS;
 use homing_testing::web::{Client, Server};
+use serde_json::Value;
 
 use crate::harness::{Notes, Scenario};
 use crate::members::{Caller, EXPOSE_WEB, invite, serve, wait};
@@ -194,13 +195,22 @@ fn idle_outage(_: &mut Notes) -> Result<()> {
             said.is_ok_and(|it| it.stdout.contains("relay of lab: m0, m1, m2, m3, m4\n"))
         })?;
     }
+
+    // A member that has just joined still has links to the stand-ins.
+    let is_unlinked = |status: &Value| {
+        let mut peers = status["peers"].as_array().into_iter().flatten();
+        peers.all(|peer| peer["path"]["kind"] != "direct")
+    };
+    wait("the links of the join have closed", || {
+        bystander.agent().json(&["status"]).is_ok_and(|status| is_unlinked(&status))
+    })?;
+
+    // This is long enough for any member to notice, and to dial others if it were going to.
     world.relays[0].kill();
-    // Version 0.4 linked every member with six others after 4 s.
     std::thread::sleep(Duration::from_secs(10));
     reach(&mut caller.caller.client(), "tag:role-m9")?;
     let status = bystander.agent().json(&["status"])?;
-    let mut peers = status["peers"].as_array().into_iter().flatten();
-    ensure!(peers.all(|peer| peer["path"]["kind"] != "direct"), "{status}");
+    ensure!(is_unlinked(&status), "{status}");
     Ok(())
 }
 
