@@ -50,6 +50,22 @@ impl Fleets {
         is_news
     }
 
+    /// Returns whether a stand-in's word on a member's addresses is older than what is known.
+    ///
+    /// Stand-ins that restart tell each other what they have stored, and each passes on what is news
+    /// to it. If the last word counted, old addresses could displace the new ones everywhere.
+    pub(super) fn is_outdated(
+        &self,
+        now: Now,
+        id: FleetId,
+        node: NodeId,
+        told: &Addresses,
+    ) -> bool {
+        // A date from a clock that was ahead must not keep out the addresses that follow it.
+        self.addresses_of(id, node)
+            .is_some_and(|known| told.since < known.since && known.since <= now.wall)
+    }
+
     /// Returns whether this node passes a member on to the stand-ins. A relay leaves out the jobs
     /// that cannot be called, and a stand-in all but those that have come to it.
     fn passes_on(&self, id: FleetId, member: &Member) -> bool {
@@ -127,7 +143,7 @@ impl Fleets {
     /// Takes a stand-in's word on where a member is and whether it runs.
     pub(super) fn accept_addresses(&mut self, now: Now, id: FleetId, listing: &Listing) {
         let node = listing.member;
-        let addresses = listing.addresses.clone();
+        let addresses = listing.addresses.clone().filter(|it| !self.is_outdated(now, id, node, it));
         let is_news = addresses.is_some_and(|it| self.set_addresses(now, id, node, it));
         // A stand-in does not learn that a member has died, and goes on listing it as running. That
         // must not undo what this agent has found out by dialling, or the name would never pass to

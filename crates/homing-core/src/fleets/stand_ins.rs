@@ -307,9 +307,15 @@ impl Fleets {
         }
         for Fellow { member, membership, addresses } in fellows {
             let Ok(membership) = self.parse(member, &membership) else { continue };
-            if (membership.fleet(), membership.node_id()) == (id, member) && member != self.me {
-                // One that is only away is kept too, although that is reported as an error.
-                let _ = self.learn(now, &membership, Interest::Needed);
+            if (membership.fleet(), membership.node_id()) != (id, member) || member == self.me {
+                continue;
+            }
+
+            // One that is only away is kept too, although that is reported as an error.
+            let _ = self.learn(now, &membership, Interest::Needed);
+
+            // A relay has the addresses from the member itself.
+            if self.is_carrying_seed(id, from) || !self.is_outdated(now, id, member, &addresses) {
                 self.outputs.push_back(FleetsOutput::Addresses(member, addresses.direct.clone()));
                 self.set_addresses(now, id, member, addresses);
             }

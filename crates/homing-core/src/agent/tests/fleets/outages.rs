@@ -5,7 +5,7 @@ use std::ops::Range;
 
 use super::*;
 use crate::fleets::limits::{STAND_IN_IDLE, STAND_INS_MIN};
-use crate::fleets::wire::{Exchange, FleetMessage};
+use crate::fleets::wire::{Addresses, Exchange, Fellow, FleetMessage};
 use crate::message::{LookupKey, Message};
 
 /// Enough that most pairs neither remember each other nor have a common link.
@@ -248,6 +248,36 @@ fn a_member_that_moves_in_an_outage_tells_a_stand_in() {
     for n in 21..34 {
         assert!(fleet.pings_job(n, 20), "{n}");
     }
+}
+
+#[test]
+fn a_stand_in_that_is_behind_does_not_bring_back_old_addresses() {
+    let mut fleet = Fleet::unacquainted(FEW);
+    fleet.lose_only_relay();
+    fleet.world.run_for(secs(120));
+
+    let fleet_id = fleet.ledger.id();
+    let known = |fleet: &Fleet| {
+        let machine = &fleet.world.agent(10).state.fleets.machine;
+        machine.addresses_of(fleet_id, id(12)).unwrap().clone()
+    };
+    let tell = |fleet: &mut Fleet, addresses: Addresses| {
+        let state = &fleet.world.agent(10).state;
+        let link = state.connections.best_link(id(11)).unwrap().id;
+        let membership = state.fleets.machine.claims_of(id(12)).next().unwrap().bytes().to_vec();
+        let fellow = Fellow { member: id(12), membership: membership.into(), addresses };
+        let message = FleetMessage::About(fleet_id, Exchange::Fellows(vec![fellow]));
+        fleet.world.inject(10, link, Message::Fleet(message.encode()));
+    };
+    let current = known(&fleet);
+    let elsewhere = |since| Addresses { direct: vec![addr(50)], since: Wall(since), is_open: None };
+
+    tell(&mut fleet, elsewhere(current.since.0 - 1));
+    assert_eq!(known(&fleet), current);
+
+    let newer = elsewhere(current.since.0 + 1);
+    tell(&mut fleet, newer.clone());
+    assert_eq!(known(&fleet), newer);
 }
 
 #[test]
