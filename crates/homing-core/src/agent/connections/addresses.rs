@@ -37,8 +37,8 @@ impl Context<'_, Connections> {
             return false;
         }
 
-        // A record that repeats the stored addresses is no sign that a peer has left this host, even
-        // if the host has changed its own addresses since.
+        // If the record only repeats the stored addresses, the peer has not moved. It keeps its
+        // loopback route, even if this host's own addresses have changed in the meantime.
         let stored = book.all(peer);
         let mut loopback =
             locality::loopback_for(self, peer, Some(record.instance), &record.direct);
